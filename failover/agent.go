@@ -21,12 +21,12 @@ import (
 
 	"kineshim/failover/actions"
 	"kineshim/failover/control"
+	"kineshim/failover/cutover"
 	"kineshim/failover/datanode"
 	"kineshim/failover/decide"
 	"kineshim/failover/gate"
 	"kineshim/failover/observe"
 	"kineshim/failover/peer"
-	"kineshim/failover/pgupgrade/cutover"
 	"kineshim/failover/report"
 	"kineshim/failover/state"
 	"kineshim/internal/timers"

@@ -3,8 +3,8 @@ package failover
 import (
 	"time"
 
+	"kineshim/failover/cutover"
 	"kineshim/failover/gate"
-	"kineshim/failover/pgupgrade/cutover"
 	"kineshim/failover/report"
 	"kineshim/failover/state"
 	pb "kineshim/proto"

@@ -5,8 +5,8 @@ import (
 	"encoding/json"
 	"time"
 
-	"kineshim/internal/k3s/k3sdata"
 	"kineshim/internal/timers"
+	"kineshim/k3s/k3sdata"
 )
 
 const (

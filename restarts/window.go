@@ -11,7 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"kineshim/internal/cli/textinput"
-	"kineshim/internal/k3s/k3sdata"
+	"kineshim/k3s/k3sdata"
 )
 
 // WindowKey has the update window as text. It isn't in a YAML file, where older releases would reject it.

@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"kineshim/internal/health"
-	"kineshim/internal/k3s/k3sdata"
+	"kineshim/k3s/k3sdata"
 )
 
 // RebootKey has the latest WindowReboot, as JSON. It isn't part of the request, from which 0.6.0 would

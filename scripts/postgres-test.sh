@@ -3,14 +3,14 @@
 # versions, such as "14 15 16 17 18".
 #
 # What isn't installed is unpacked by postgres-tree.sh and stays in TREES
-# (/var/tmp/kineshim-postgres), for the next run. PACKAGES="./failover/postgres/..." runs these only.
+# (/var/tmp/kineshim-postgres), for the next run. PACKAGES="./postgres/..." runs these only.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 versions=${1:?usage: postgres-test.sh "VERSIONS" [go test flags]}
 shift
 trees=${TREES:-/var/tmp/kineshim-postgres}
-read -ra packages <<<"${PACKAGES:-./failover/postgres/... ./kineshim/kinetable/... ./kineshim/native/... ./kineshim ./failover/pgproxy}"
+read -ra packages <<<"${PACKAGES:-./postgres/... ./kineshim/kinetable/... ./kineshim/native/... ./kineshim}"
 
 # One version at a time: each version's servers get the machine to themselves.
 failed=()

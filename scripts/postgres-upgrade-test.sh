@@ -44,7 +44,7 @@ for pair in $pairs; do
 	from=$(programs "${pair%:*}")
 	to=$(programs "${pair#*:}")
 	echo "== from $("$from/postgres" --version) to $("$to/postgres" --version)"
-	KINESHIM_PG_FROM=$from KINESHIM_PG_TO=$to go test -count=1 -timeout 20m "$@" ./failover/pgupgrade || failed+=("$pair")
+	KINESHIM_PG_FROM=$from KINESHIM_PG_TO=$to go test -count=1 -timeout 20m "$@" ./postgres/pgupgrade || failed+=("$pair")
 	if ((EUID == 0)); then
 		cluster "$from" "$to" "$@" || failed+=("$pair (cluster)")
 	fi

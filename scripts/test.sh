@@ -10,7 +10,7 @@ source scripts/test-lib.sh
 
 readonly simulation=kineshim/integration/sim
 # These run without -short even in the quick tier.
-readonly in_full=(kineshim/kineshim/native kineshim/failover/postgres/replication)
+readonly in_full=(kineshim/kineshim/native kineshim/postgres/replication)
 # It starts first, because its tests mostly wait.
 readonly voters=kineshim/raftwitness
 

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"kineshim/internal/fsutil"
-	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/k3s/k3sconfig"
 )
 
 // StateDir is outside the daemon's directories, so that only root can write it.

@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	core "k8s.io/api/core/v1"
 
-	"kineshim/internal/k3s/k3sdata"
+	"kineshim/k3s/k3sdata"
 )
 
 // JournalPrefix is followed by a claim's UID. The journal is in the datastore, so that the other

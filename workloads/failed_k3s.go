@@ -8,7 +8,7 @@ import (
 	core "k8s.io/api/core/v1"
 
 	"kineshim/internal/health"
-	"kineshim/internal/k3s/k3sdata"
+	"kineshim/k3s/k3sdata"
 	"kineshim/workloads/rules"
 )
 

@@ -14,7 +14,7 @@ import (
 	core "k8s.io/api/core/v1"
 
 	"kineshim/internal/fsutil"
-	"kineshim/internal/k3s/k3ssetup"
+	"kineshim/k3s/k3ssetup"
 	pb "kineshim/proto"
 	"kineshim/workloads/identity"
 	"kineshim/workloads/rules"

@@ -10,8 +10,8 @@ import (
 	discovery "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"kineshim/internal/k3s/k3sdata"
 	"kineshim/internal/timers"
+	"kineshim/k3s/k3sdata"
 	"kineshim/workloads/rules"
 	"kineshim/workloads/watches"
 )

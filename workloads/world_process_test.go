@@ -16,8 +16,8 @@ import (
 	"k8s.io/client-go/rest"
 
 	"kineshim/internal/config"
-	"kineshim/internal/k3s/k3sdata"
 	"kineshim/internal/timers"
+	"kineshim/k3s/k3sdata"
 	"kineshim/workloads/fence"
 	"kineshim/workloads/identity"
 	"kineshim/workloads/kube"

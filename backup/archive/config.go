@@ -8,7 +8,7 @@ import (
 
 	"kineshim/backup/catalog"
 	"kineshim/backup/hostfiles"
-	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/k3s/k3sconfig"
 	"kineshim/kineshim/snapshot"
 )
 

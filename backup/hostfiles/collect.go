@@ -12,7 +12,7 @@ import (
 	"syscall"
 
 	"kineshim/internal/fsutil"
-	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/k3s/k3sconfig"
 )
 
 const (

@@ -1,5 +1,5 @@
 // Package hostfiles copies the configuration files that an operator needs to rebuild a server, and
-// extracts them from a backup. Root does both. node/backupconfig keeps the copies in between.
+// extracts them from a backup. Root does both. backup/backupconfig keeps the copies in between.
 package hostfiles
 
 import (

@@ -12,7 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/json"
 	"k8s.io/client-go/kubernetes/scheme"
 
-	"kineshim/internal/k3s/k3sdata"
+	"kineshim/k3s/k3sdata"
 )
 
 // The prefixes of stored values. JSON has none.

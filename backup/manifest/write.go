@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"kineshim/internal/cli/termsafe"
-	"kineshim/internal/k3s/k3sdata"
+	"kineshim/k3s/k3sdata"
 )
 
 // maxNamed limits the keys that one note names.

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"kineshim/cmd/kineshim/enrol"
+	"kineshim/enroll"
 	"kineshim/internal/cli"
 	"kineshim/internal/cli/witnesspipe"
 	"kineshim/internal/config"

@@ -16,11 +16,11 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/cmd/kineshim/enrol"
+	"kineshim/enroll"
+	"kineshim/enroll/passwords"
 	"kineshim/internal/config"
 	"kineshim/internal/pki"
 	"kineshim/internal/process/service"
-	"kineshim/node/passwords"
 	"kineshim/raftwitness/join"
 	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/transport"

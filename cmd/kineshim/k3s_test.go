@@ -7,10 +7,10 @@ import (
 	"strings"
 	"testing"
 
-	"kineshim/cmd/kineshim/enrol"
+	"kineshim/enroll"
 	"kineshim/internal/cli"
-	"kineshim/internal/k3s/k3sconfig"
-	"kineshim/internal/k3s/k3ssetup"
+	"kineshim/k3s/k3sconfig"
+	"kineshim/k3s/k3ssetup"
 	"kineshim/testkit/pgtest/pgbin"
 	"kineshim/testkit/testenv"
 )

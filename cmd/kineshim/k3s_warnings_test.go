@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/k3s/k3sconfig"
 	"kineshim/testkit/pgtest/pgbin"
 )
 

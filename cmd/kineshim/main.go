@@ -12,7 +12,7 @@ import (
 
 	"kineshim/backup/store/dirstore"
 	"kineshim/cmd/kineshim/daemon"
-	"kineshim/cmd/kineshim/enrol"
+	"kineshim/enroll"
 	"kineshim/internal/cli"
 	"kineshim/internal/config"
 	"kineshim/internal/config/configcheck"

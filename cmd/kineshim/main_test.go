@@ -18,8 +18,8 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/cmd/kineshim/enrol"
-	"kineshim/node/passwords"
+	"kineshim/enroll"
+	"kineshim/enroll/passwords"
 	"kineshim/raftwitness/member"
 	"kineshim/testkit/pgtest/pgbin"
 )

@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"kineshim/cmd/raftwitness/enrol"
+	"kineshim/enroll/witnessenroll"
 	"kineshim/internal/config"
 )
 

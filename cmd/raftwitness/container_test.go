@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"kineshim/cmd/raftwitness/enrol"
+	"kineshim/enroll/witnessenroll"
 	"kineshim/internal/record"
 	"kineshim/raftwitness/join"
 	"kineshim/raftwitness/member"

@@ -15,15 +15,15 @@ import (
 	"github.com/spf13/cobra"
 
 	"kineshim/cmd/raftwitness/daemon"
-	"kineshim/cmd/raftwitness/enrol"
+	"kineshim/enroll/witnessenroll"
 	"kineshim/internal/cli"
 	"kineshim/internal/config"
 	"kineshim/internal/config/configcheck"
 	"kineshim/internal/config/reload"
 	"kineshim/internal/fsutil"
-	"kineshim/internal/health/secretcheck"
 	"kineshim/internal/process/journald"
 	"kineshim/internal/process/service"
+	"kineshim/status/secretcheck"
 )
 
 // packagedUser runs the packaged service. Tests replace it with a user that exists.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"kineshim/cmd/raftwitness/sites"
+	"kineshim/enroll/sites"
 	"kineshim/internal/cli"
 	"kineshim/internal/config/reload"
 	"kineshim/internal/process/service"

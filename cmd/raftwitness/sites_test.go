@@ -16,10 +16,10 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/cmd/raftwitness/sites"
+	"kineshim/enroll/sites"
 	"kineshim/internal/config/reload"
-	"kineshim/internal/health/alarm"
 	"kineshim/raftwitness/member"
+	"kineshim/status/alarm"
 	"kineshim/testkit/baresite"
 	"kineshim/testkit/testenv"
 )

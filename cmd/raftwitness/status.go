@@ -14,13 +14,13 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"kineshim/cmd/raftwitness/sites"
+	"kineshim/enroll/sites"
 	"kineshim/internal/cli/termsafe"
 	"kineshim/internal/config"
-	"kineshim/internal/health/overview"
-	"kineshim/internal/health/overview/terminal"
-	"kineshim/internal/health/statuspage"
 	"kineshim/internal/process/unitstatus"
+	"kineshim/status/overview"
+	"kineshim/status/overview/terminal"
+	"kineshim/status/statuspage"
 )
 
 const (

@@ -13,8 +13,8 @@ import (
 	"kineshim/internal/config"
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthtest"
-	"kineshim/internal/health/overview"
-	"kineshim/internal/health/statuspage"
+	"kineshim/status/overview"
+	"kineshim/status/statuspage"
 )
 
 func TestStatus_ShowsEachClusterAndWorstExitCode(t *testing.T) {

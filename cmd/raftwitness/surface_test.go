@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"kineshim/internal/config"
-	"kineshim/internal/health/monitor"
-	"kineshim/internal/health/statuspage"
+	"kineshim/status/monitor"
+	"kineshim/status/statuspage"
 	"kineshim/testkit/surface"
 )
 

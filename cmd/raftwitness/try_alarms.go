@@ -10,7 +10,7 @@ import (
 	"slices"
 
 	"kineshim/cmd/raftwitness/daemon"
-	"kineshim/cmd/raftwitness/enrol"
+	"kineshim/enroll/witnessenroll"
 	"kineshim/internal/cli/termsafe"
 	"kineshim/internal/config"
 	"kineshim/internal/process/service"

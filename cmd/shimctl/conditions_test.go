@@ -17,14 +17,14 @@ import (
 	. "kineshim/cmd/shimctl/internal/clitest"
 	"kineshim/internal/config"
 	"kineshim/internal/health"
-	"kineshim/internal/health/alarm"
 	"kineshim/internal/health/healthtest"
-	"kineshim/internal/health/monitor"
-	"kineshim/internal/health/monitor/nodemetrics"
-	"kineshim/internal/health/overview"
-	"kineshim/internal/health/statuspage"
 	"kineshim/internal/record"
-	"kineshim/node/checks"
+	"kineshim/status/alarm"
+	"kineshim/status/checks"
+	"kineshim/status/monitor"
+	"kineshim/status/monitor/nodemetrics"
+	"kineshim/status/overview"
+	"kineshim/status/statuspage"
 )
 
 // Each code reaches each place where an operator may look. doctor's package has its part of this.

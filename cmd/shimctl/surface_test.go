@@ -10,11 +10,11 @@ import (
 	"github.com/spf13/pflag"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"kineshim/cmd/shimctl/doctor/finding"
 	"kineshim/cmd/shimctl/doctorcmd"
 	"kineshim/cmd/shimctl/internal/client"
 	. "kineshim/cmd/shimctl/internal/clitest"
 	"kineshim/cmd/shimctl/internal/command"
+	"kineshim/doctor/finding"
 	"kineshim/proto"
 	"kineshim/testkit/surface"
 )

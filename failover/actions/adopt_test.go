@@ -6,12 +6,12 @@ import (
 	"path/filepath"
 	"testing"
 
+	"kineshim/failover/cutover"
 	"kineshim/failover/datanode/nodetest"
 	"kineshim/failover/decide"
-	"kineshim/failover/pgupgrade"
-	"kineshim/failover/pgupgrade/cutover"
 	"kineshim/internal/record"
 	"kineshim/internal/record/recordtest"
+	"kineshim/postgres/pgupgrade"
 )
 
 // Adopting a new database takes several steps, and the node may lose power between any two of them.

@@ -10,10 +10,10 @@ import (
 	"kineshim/failover/datanode"
 	"kineshim/failover/datanode/nodetest"
 	"kineshim/failover/decide"
-	"kineshim/failover/disk"
-	"kineshim/failover/postgres"
-	"kineshim/failover/postgres/pgfixture"
+	"kineshim/internal/disk"
 	"kineshim/internal/record/recordtest"
+	"kineshim/postgres"
+	"kineshim/postgres/pgfixture"
 )
 
 func TestMain(m *testing.M) { pgfixture.Main(m) }

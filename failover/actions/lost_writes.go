@@ -8,8 +8,8 @@ import (
 	"kineshim/failover/datanode"
 	"kineshim/failover/decide"
 	"kineshim/failover/lostwrites"
-	"kineshim/failover/postgres"
 	"kineshim/failover/state"
+	"kineshim/postgres"
 	pb "kineshim/proto"
 )
 

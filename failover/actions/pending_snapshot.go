@@ -7,7 +7,7 @@ import (
 
 	"kineshim/failover/datanode"
 	"kineshim/failover/decide"
-	"kineshim/failover/postgres"
+	"kineshim/postgres"
 )
 
 // decide/pending_snapshot.go explains these actions.

@@ -7,8 +7,8 @@ import (
 
 	"kineshim/failover/datanode"
 	"kineshim/failover/decide"
-	"kineshim/failover/postgres"
 	"kineshim/failover/state"
+	"kineshim/postgres"
 )
 
 // engineTimeout allows for loading a huge table from a slow disk. Anything more urgent cancels the

@@ -9,11 +9,11 @@ import (
 
 	"kineshim/failover/datanode"
 	"kineshim/failover/decide"
-	"kineshim/failover/postgres"
 	"kineshim/failover/state"
 	"kineshim/internal/damage"
 	"kineshim/internal/damage/damagepb"
 	"kineshim/internal/record"
+	"kineshim/postgres"
 	pb "kineshim/proto"
 )
 

@@ -9,10 +9,10 @@ import (
 
 	"kineshim/failover/datanode"
 	"kineshim/failover/decide"
-	"kineshim/failover/postgres"
 	"kineshim/failover/state"
 	"kineshim/internal/damage"
 	"kineshim/internal/timers"
+	"kineshim/postgres"
 )
 
 const (

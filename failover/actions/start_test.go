@@ -11,11 +11,11 @@ import (
 	"kineshim/failover/datanode"
 	"kineshim/failover/datanode/nodetest"
 	"kineshim/failover/decide"
-	"kineshim/failover/postgres"
 	"kineshim/failover/report"
 	"kineshim/failover/state"
 	"kineshim/internal/record"
 	"kineshim/internal/record/recordtest"
+	"kineshim/postgres"
 	"kineshim/testkit/pgtest/pgbin"
 )
 

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"kineshim/failover/datanode/nodetest"
-	"kineshim/failover/postgres"
 	"kineshim/internal/record/recordtest"
+	"kineshim/postgres"
 )
 
 // Requests in progress when the gate closes are answered before the engine stops, within a time

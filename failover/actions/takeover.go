@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"kineshim/failover/datanode"
-	"kineshim/failover/postgres"
 	"kineshim/failover/state"
 	"kineshim/internal/damage"
+	"kineshim/postgres"
 )
 
 // This is how the standby takes over from a failed primary. Each step is a rule in package decide:

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"kineshim/failover/cutover"
 	"kineshim/failover/datanode"
-	"kineshim/failover/pgupgrade/cutover"
 	"kineshim/failover/report"
 	"kineshim/internal/record"
 	pb "kineshim/proto"

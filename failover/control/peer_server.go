@@ -3,9 +3,9 @@ package control
 import (
 	"context"
 
+	"kineshim/failover/cutover"
 	"kineshim/failover/datanode"
 	"kineshim/failover/peer"
-	"kineshim/failover/pgupgrade/cutover"
 	pb "kineshim/proto"
 )
 

@@ -10,10 +10,10 @@ import (
 
 	"kineshim/failover/datanode"
 	"kineshim/failover/datanode/nodetest"
-	"kineshim/failover/postgres"
 	"kineshim/failover/state"
 	"kineshim/internal/record"
 	"kineshim/internal/record/recordtest"
+	"kineshim/postgres"
 	pb "kineshim/proto"
 )
 

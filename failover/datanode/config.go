@@ -8,11 +8,11 @@ import (
 	"google.golang.org/grpc/connectivity"
 
 	"kineshim/failover/decide"
-	"kineshim/failover/disk"
 	"kineshim/failover/gate"
 	"kineshim/failover/lostwrites"
 	"kineshim/failover/state"
 	"kineshim/internal/damage"
+	"kineshim/internal/disk"
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
 	pb "kineshim/proto"

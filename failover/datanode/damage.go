@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
-	"kineshim/failover/postgres"
 	"kineshim/failover/state"
 	"kineshim/internal/damage"
+	"kineshim/postgres"
 )
 
 // Suspect takes an error that may mean damage, and asks for a scrub to confirm it. An error with a

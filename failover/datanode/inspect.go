@@ -5,8 +5,8 @@ import (
 	"context"
 	"time"
 
-	"kineshim/failover/postgres"
 	"kineshim/failover/state"
+	"kineshim/postgres"
 )
 
 // observeTimeout limits a query that a frozen PostgreSQL doesn't answer.

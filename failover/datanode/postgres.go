@@ -5,11 +5,11 @@ import (
 	"time"
 
 	"kineshim/failover/gate"
-	"kineshim/failover/pgupgrade"
-	"kineshim/failover/postgres"
-	"kineshim/failover/postgres/pgserver"
 	"kineshim/internal/damage"
 	"kineshim/internal/record"
+	"kineshim/postgres"
+	"kineshim/postgres/pgserver"
+	"kineshim/postgres/pgupgrade"
 )
 
 // Postgres is the local PostgreSQL. Package postgres documents the methods, and the simulation has a

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"kineshim/failover/datanode"
-	pgscrub "kineshim/failover/postgres/scrub"
 	"kineshim/failover/state"
 	"kineshim/internal/damage"
+	pgscrub "kineshim/postgres/scrub"
 )
 
 var errTableNotFound = errors.New("the table of keys was not found")

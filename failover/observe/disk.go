@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"kineshim/failover/datanode"
-	"kineshim/failover/disk"
 	"kineshim/failover/state"
+	"kineshim/internal/disk"
 )
 
 func watchDisk(ctx context.Context, n *datanode.Node) {

@@ -6,8 +6,8 @@ import (
 
 	"kineshim/failover/datanode"
 	"kineshim/failover/datanode/nodetest"
-	"kineshim/failover/disk"
 	"kineshim/internal/damage"
+	"kineshim/internal/disk"
 	"kineshim/internal/record/recordtest"
 )
 

@@ -6,8 +6,8 @@ import (
 
 	"kineshim/failover/datanode"
 	"kineshim/failover/decide"
-	"kineshim/failover/postgres"
 	"kineshim/failover/state"
+	"kineshim/postgres"
 )
 
 // This file has the rebuilds of indexes, and the other work around the clone that repairs a standby.

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"kineshim/failover/datanode"
-	"kineshim/failover/postgres"
 	"kineshim/failover/state"
 	"kineshim/internal/damage"
 	"kineshim/internal/timers"
+	"kineshim/postgres"
 )
 
 const (

@@ -5,8 +5,8 @@ import (
 
 	"kineshim/failover/datanode"
 	"kineshim/failover/decide"
-	"kineshim/failover/disk"
-	"kineshim/failover/postgres"
+	"kineshim/internal/disk"
+	"kineshim/postgres"
 	pb "kineshim/proto"
 )
 

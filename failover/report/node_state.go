@@ -7,10 +7,10 @@ import (
 	"kineshim/failover/datanode"
 	"kineshim/failover/decide"
 	"kineshim/failover/gate"
-	"kineshim/failover/postgres"
 	"kineshim/failover/state"
 	"kineshim/internal/damage"
 	"kineshim/internal/damage/damagepb"
+	"kineshim/postgres"
 	pb "kineshim/proto"
 )
 

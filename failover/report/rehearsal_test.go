@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"kineshim/failover/datanode/nodetest"
-	"kineshim/failover/postgres"
 	"kineshim/failover/state"
 	"kineshim/internal/record/recordtest"
+	"kineshim/postgres"
 	pb "kineshim/proto"
 )
 

@@ -9,15 +9,15 @@ import (
 	"kineshim/failover/datanode/nodetest"
 	"kineshim/failover/decide"
 	"kineshim/failover/gate"
-	"kineshim/failover/postgres"
 	"kineshim/failover/state"
 	"kineshim/internal/damage"
 	"kineshim/internal/health"
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
 	"kineshim/internal/record/recordtest"
-	"kineshim/node/checks"
+	"kineshim/postgres"
 	pb "kineshim/proto"
+	"kineshim/status/checks"
 )
 
 func statusOf(f nodetest.Node) *pb.StatusResponse { return Status(f.Node, f.View()) }

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/failover/postgres"
 	"kineshim/internal/damage"
+	"kineshim/postgres"
 )
 
 func justPromoted() *fixture {

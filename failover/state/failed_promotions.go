@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"kineshim/failover/postgres"
+	"kineshim/postgres"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"testing"
 
-	"kineshim/failover/postgres"
+	"kineshim/postgres"
 )
 
 func TestPromotionsKeepFailing_OnlyAfterFailuresInARow(t *testing.T) {

@@ -1,6 +1,6 @@
 package state
 
-import "kineshim/failover/postgres"
+import "kineshim/postgres"
 
 // Failed starts count as damage only if a copy of the primary's data does start. Otherwise the cause is
 // elsewhere, such as a PostgreSQL that was built without the primary's compression method.

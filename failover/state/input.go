@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"kineshim/failover/decide"
-	"kineshim/failover/postgres"
 	"kineshim/internal/damage"
+	"kineshim/postgres"
 )
 
 // Input returns everything that a decision may depend on.

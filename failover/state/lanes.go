@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"kineshim/failover/decide"
-	"kineshim/failover/postgres"
+	"kineshim/postgres"
 )
 
 // The indexes of State.Lanes, one for each table of rules.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"kineshim/failover/decide"
-	"kineshim/failover/postgres"
+	"kineshim/postgres"
 )
 
 // run offers a step and finishes it with err. It reports whether the step was started.

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"kineshim/failover/decide"
-	"kineshim/failover/postgres"
 	"kineshim/internal/damage"
+	"kineshim/postgres"
 )
 
 // Postgres is what the node knows about its PostgreSQL's data and starts. Unlike Run, it survives a

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"time"
 
-	"kineshim/failover/postgres"
 	"kineshim/internal/damage"
 	"kineshim/internal/record"
+	"kineshim/postgres"
 )
 
 const (

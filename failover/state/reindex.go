@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
-	"kineshim/failover/postgres"
 	"kineshim/internal/damage"
 	"kineshim/internal/damage/damagepb"
 	"kineshim/internal/record"
+	"kineshim/postgres"
 )
 
 const (

@@ -5,10 +5,10 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/failover/postgres"
 	"kineshim/internal/damage"
 	"kineshim/internal/record"
 	"kineshim/internal/record/recordtest"
+	"kineshim/postgres"
 	pb "kineshim/proto"
 )
 

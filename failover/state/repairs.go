@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"kineshim/failover/decide"
-	"kineshim/failover/postgres"
 	"kineshim/internal/damage"
 	"kineshim/internal/damage/damagepb"
+	"kineshim/postgres"
 	pb "kineshim/proto"
 )
 

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"time"
 
-	"kineshim/failover/postgres"
 	"kineshim/internal/bytesize"
 	"kineshim/internal/record"
+	"kineshim/postgres"
 )
 
 const (

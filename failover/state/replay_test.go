@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/failover/postgres"
 	"kineshim/internal/record"
+	"kineshim/postgres"
 )
 
 // standby returns the observation of a streaming standby at the given positions.

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"kineshim/failover/decide"
-	"kineshim/failover/postgres"
 	"kineshim/internal/record"
+	"kineshim/postgres"
 )
 
 // Run is everything that the node knows about the running PostgreSQL. Each start and each exit

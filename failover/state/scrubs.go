@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"kineshim/failover/postgres"
 	"kineshim/internal/damage"
+	"kineshim/postgres"
 )
 
 const (

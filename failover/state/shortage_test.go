@@ -5,8 +5,8 @@ import (
 	"syscall"
 	"testing"
 
-	"kineshim/failover/postgres"
 	"kineshim/internal/damage"
+	"kineshim/postgres"
 	pb "kineshim/proto"
 )
 

@@ -4,9 +4,9 @@ import (
 	"time"
 
 	"kineshim/failover/decide"
-	"kineshim/failover/postgres"
 	"kineshim/internal/damage"
 	"kineshim/internal/record"
+	"kineshim/postgres"
 )
 
 // Standby is what the node knows about its PostgreSQL as a standby.

@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"kineshim/failover/decide"
-	"kineshim/failover/postgres"
 	"kineshim/internal/damage"
 	"kineshim/internal/record"
 	"kineshim/internal/record/recordtest"
+	"kineshim/postgres"
 )
 
 // PostgreSQL's walreceiver reports "streaming" for a moment even if the primary has nothing for it.

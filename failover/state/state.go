@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"kineshim/failover/decide"
-	"kineshim/failover/disk"
+	"kineshim/internal/disk"
 	"kineshim/internal/record"
 )
 

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"kineshim/failover/decide"
-	"kineshim/failover/postgres"
 	"kineshim/internal/record"
 	"kineshim/internal/record/recordtest"
+	"kineshim/postgres"
 	pb "kineshim/proto"
 )
 

@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"kineshim/integration/harness/cluster"
-	"kineshim/internal/health/alarm"
 	"kineshim/proto"
+	"kineshim/status/alarm"
 	"kineshim/testkit/testenv"
 )
 

@@ -14,12 +14,12 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/failover/postgres"
+	"kineshim/enroll/passwords"
 	"kineshim/integration/harness/cluster"
 	"kineshim/internal/pki"
 	"kineshim/internal/pki/clientcerts"
 	"kineshim/internal/pki/grpctls"
-	"kineshim/node/passwords"
+	"kineshim/postgres"
 	"kineshim/proto"
 	"kineshim/raftwitness/member"
 

@@ -20,9 +20,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"kineshim/integration/harness/cluster"
-	"kineshim/internal/health/monitor"
-	"kineshim/internal/health/monitor/nodemetrics"
 	"kineshim/proto"
+	"kineshim/status/monitor"
+	"kineshim/status/monitor/nodemetrics"
 	"kineshim/testkit/testenv"
 )
 

@@ -20,10 +20,10 @@ import (
 	"kineshim/integration/harness/cluster"
 	"kineshim/internal/config"
 	"kineshim/internal/health"
-	"kineshim/internal/health/alarm"
 	"kineshim/internal/process/optional"
 	"kineshim/proto"
 	"kineshim/restarts"
+	"kineshim/status/alarm"
 	"kineshim/testkit/testenv"
 )
 
@@ -31,17 +31,17 @@ var partNames = []string{"alarms", "workloads", "backup", "package-check", "fire
 
 // panicSites are functions that panic in the test's build, while a file with that name exists.
 var panicSites = map[string]struct{ file, signature string }{
-	"alarms":    {"internal/health/alarm/notifier.go", "func (n *Notifier) step(ctx context.Context, now time.Time) {"},
+	"alarms":    {"status/alarm/notifier.go", "func (n *Notifier) step(ctx context.Context, now time.Time) {"},
 	"workloads": {"workloads/manager.go", "func (m *Manager) situation() situation {"},
 	"backup":    {"backup/manager.go", "func (m *Manager) plan(now time.Time) (*job, bool) {"},
-	"package-check": {"node/applications/packages.go",
+	"package-check": {"databases/applications/packages.go",
 		"func (p *Packages) check(ctx context.Context, known map[string]contents) {"},
-	"firewall-check": {"node/firewall/firewall.go", "func (c *Checker) Run(ctx context.Context) {"},
-	"route-check": {"node/routes/routes.go",
+	"firewall-check": {"status/firewall/firewall.go", "func (c *Checker) Run(ctx context.Context) {"},
+	"route-check": {"status/routes/routes.go",
 		"func check(self string, others map[string]netip.Addr) []health.Condition {"},
 
 	// These run on the core's goroutines.
-	"alarms-answer":    {"internal/health/alarm/service.go", "func (s *Service) Answer() []byte {"},
+	"alarms-answer":    {"status/alarm/service.go", "func (s *Service) Answer() []byte {"},
 	"backup-status":    {"backup/status.go", "func (m *Manager) Status() *pb.BackupStatus {"},
 	"workloads-report": {"workloads/server.go", "in *pb.WorkloadsRequest) (*pb.WorkloadsReport, error) {"},
 	"core": {"node/monitoring/health.go",

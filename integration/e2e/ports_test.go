@@ -20,10 +20,10 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"kineshim/failover/postgres"
 	"kineshim/integration/harness/cluster"
 	"kineshim/internal/pki"
 	"kineshim/internal/pki/grpctls"
+	"kineshim/postgres"
 	pb "kineshim/proto"
 	"kineshim/raftwitness/member"
 )

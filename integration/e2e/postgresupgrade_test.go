@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"kineshim/enroll/passwords"
 	"kineshim/integration/harness/cluster"
-	"kineshim/node/passwords"
 	"kineshim/proto"
 	"kineshim/testkit/testenv"
 

@@ -10,10 +10,10 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"kineshim/failover/postgres"
-	"kineshim/failover/postgres/postmaster"
 	"kineshim/integration/harness/cluster"
 	"kineshim/internal/health"
+	"kineshim/postgres"
+	"kineshim/postgres/postmaster"
 	"kineshim/proto"
 )
 

@@ -19,12 +19,12 @@ import (
 
 	"google.golang.org/grpc"
 
-	"kineshim/failover/postgres"
 	"kineshim/integration/harness/cluster"
 	"kineshim/internal/health"
 	"kineshim/internal/pki"
 	"kineshim/internal/pki/clientcerts"
 	"kineshim/internal/pki/grpctls"
+	"kineshim/postgres"
 	pb "kineshim/proto"
 	"kineshim/raftwitness/member"
 	"kineshim/testkit/testenv"

@@ -4,9 +4,9 @@ import (
 	"strconv"
 
 	"kineshim/failover/decide"
-	"kineshim/failover/postgres"
 	"kineshim/failover/state"
 	"kineshim/internal/record"
+	"kineshim/postgres"
 	pb "kineshim/proto"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"kineshim/failover/postgres"
+	"kineshim/postgres"
 )
 
 // database is the truth about a server's PostgreSQL.

@@ -2,7 +2,7 @@ package explore
 
 import "kineshim/failover/decide"
 
-// This file stands in for package control and node/shutdown: a procedure that an operator has
+// This file stands in for package control and failover/shutdown: a procedure that an operator has
 // started.
 
 type requestKind int

@@ -10,7 +10,7 @@ import (
 
 	"kineshim/integration/harness/cluster"
 	"kineshim/integration/harness/healthcheck"
-	"kineshim/internal/health/alarm"
+	"kineshim/status/alarm"
 )
 
 // addAlarms makes all members append their alarms to one file, with short delays.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"kineshim/failover/postgres/pgsession"
 	"kineshim/integration/harness/cluster"
+	"kineshim/postgres/pgsession"
 	"kineshim/testkit/wait"
 )
 

@@ -12,8 +12,8 @@ import (
 	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 
-	"kineshim/failover/postgres/pgsession"
 	"kineshim/integration/lab/testnet"
+	"kineshim/postgres/pgsession"
 )
 
 var applicationTLSRows = []Row{

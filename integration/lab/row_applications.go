@@ -13,10 +13,10 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
-	"kineshim/failover/disk"
-	"kineshim/failover/postgres/pgsession"
 	"kineshim/integration/harness/cluster"
+	"kineshim/internal/disk"
 	"kineshim/internal/health"
+	"kineshim/postgres/pgsession"
 	"kineshim/proto"
 )
 

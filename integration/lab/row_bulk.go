@@ -12,9 +12,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"kineshim/failover/postgres/pgsession"
 	"kineshim/integration/harness/cluster"
 	"kineshim/integration/lab/testnet"
+	"kineshim/postgres/pgsession"
 	"kineshim/testkit/wait"
 )
 

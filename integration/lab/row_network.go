@@ -8,8 +8,8 @@ import (
 
 	"kineshim/integration/harness/cluster"
 	"kineshim/integration/lab/testnet"
-	"kineshim/node/checks"
 	"kineshim/proto"
+	"kineshim/status/checks"
 )
 
 // rebootTakes is how long a small switch is down.

@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"kineshim/failover/postgres/pgexec"
 	"kineshim/integration/harness/cluster"
+	"kineshim/postgres/pgexec"
 	"kineshim/testkit/pgtest"
 )
 

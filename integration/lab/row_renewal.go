@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"kineshim/integration/harness/cluster"
-	"kineshim/node/checks"
 	"kineshim/proto"
 	"kineshim/raftwitness/member"
+	"kineshim/status/checks"
 )
 
 var renewalRows = []Row{

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"kineshim/internal/config"
-	"kineshim/internal/health/alarm"
+	"kineshim/status/alarm"
 )
 
 const (

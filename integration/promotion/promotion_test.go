@@ -7,13 +7,13 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/failover/postgres"
-	"kineshim/failover/postgres/datadir"
-	. "kineshim/failover/postgres/pgfixture"
-	"kineshim/failover/postgres/statedir"
-	"kineshim/failover/postgres/timelines"
 	"kineshim/integration/lab/testnet"
 	"kineshim/internal/fsutil"
+	"kineshim/postgres"
+	"kineshim/postgres/datadir"
+	. "kineshim/postgres/pgfixture"
+	"kineshim/postgres/statedir"
+	"kineshim/postgres/timelines"
 	"kineshim/testkit/testenv"
 )
 

@@ -6,8 +6,8 @@ import (
 	"kineshim/failover/report"
 	"kineshim/internal/health"
 	"kineshim/internal/record"
-	"kineshim/node/checks"
 	pb "kineshim/proto"
+	"kineshim/status/checks"
 )
 
 // These are the driver's questions. It asks them while all other goroutines are blocked.

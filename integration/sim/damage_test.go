@@ -7,9 +7,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"kineshim/failover/postgres"
 	"kineshim/failover/state"
 	"kineshim/internal/damage"
+	"kineshim/postgres"
 	pb "kineshim/proto"
 )
 

@@ -4,8 +4,8 @@ import (
 	"encoding/json"
 	"errors"
 
+	"kineshim/enroll/certs"
 	"kineshim/internal/record"
-	"kineshim/node/certs"
 	pb "kineshim/proto"
 	"kineshim/raftwitness/member"
 )

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"kineshim/failover/decide"
-	"kineshim/failover/disk"
+	"kineshim/internal/disk"
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
 	"kineshim/raftwitness/member"

@@ -3,7 +3,7 @@ package sim
 import (
 	"testing"
 
-	"kineshim/failover/postgres/pgfixture"
+	"kineshim/postgres/pgfixture"
 	"kineshim/testkit/testenv"
 )
 

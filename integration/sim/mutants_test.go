@@ -4,9 +4,9 @@ package sim
 const (
 	inActions  = "failover/actions"
 	inControl  = "failover/control"
-	inCutover  = "failover/pgupgrade/cutover"
+	inCutover  = "failover/cutover"
 	inDatanode = "failover/datanode"
-	inDatadir  = "failover/postgres/datadir"
+	inDatadir  = "postgres/datadir"
 	inDecide   = "failover/decide"
 	inGate     = "failover/gate"
 	inObserve  = "failover/observe"
@@ -220,8 +220,8 @@ var mutants = []mutant{
 		killer{pkg: inDatadir, test: "LeavesTheOldData|KeepsOldData|WithoutThePeer|WithoutPeer"},
 		before(inDatadir, `if err := b.clone(ctx, job)`, "os.RemoveAll(b.cfg.DataDir)")),
 	broken("copy-of-another-timeline", "a copy continues only if the primary has kept its replication slot",
-		killer{pkg: "failover/pgupgrade", test: "Slot|Kill"},
-		never("failover/pgupgrade", "err == nil && !works")),
+		killer{pkg: "postgres/pgupgrade", test: "Slot|Kill"},
+		never("postgres/pgupgrade", "err == nil && !works")),
 
 	// Restarts and damaged data.
 	broken("standby-ahead-ignored", "a restarted primary yields to a standby that has more WAL",

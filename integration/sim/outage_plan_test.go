@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"kineshim/internal/health"
-	"kineshim/node/checks"
-	"kineshim/node/statustext"
 	pb "kineshim/proto"
+	"kineshim/status/checks"
+	"kineshim/status/statustext"
 	"kineshim/testkit/testenv"
 )
 

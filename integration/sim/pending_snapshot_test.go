@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"kineshim/failover/postgres"
-	"kineshim/failover/postgres/postmaster"
+	"kineshim/postgres"
+	"kineshim/postgres/postmaster"
 )
 
 // This file models a transaction with over 64 subtransactions. It assumes the worst: a checkpoint

@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"kineshim/failover/datanode"
-	"kineshim/failover/postgres"
-	"kineshim/failover/postgres/pgfixture"
-	"kineshim/failover/postgres/timelines"
 	"kineshim/internal/record"
+	"kineshim/postgres"
+	"kineshim/postgres/pgfixture"
+	"kineshim/postgres/timelines"
 	"kineshim/testkit/testenv"
 )
 

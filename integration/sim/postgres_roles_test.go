@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"kineshim/failover/datanode"
-	"kineshim/failover/postgres"
-	"kineshim/failover/postgres/timelines"
 	"kineshim/internal/record"
+	"kineshim/postgres"
+	"kineshim/postgres/timelines"
 )
 
 // This file has the methods of datanode.Postgres that need a running standby or primary.

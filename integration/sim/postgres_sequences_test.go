@@ -1,9 +1,9 @@
 package sim
 
 import (
-	"kineshim/failover/postgres"
 	"kineshim/internal/damage"
 	"kineshim/internal/record"
+	"kineshim/postgres"
 	"kineshim/testkit/testenv"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"kineshim/failover/datanode"
-	"kineshim/failover/postgres"
+	"kineshim/postgres"
 )
 
 // About how long PostgreSQL takes.

@@ -3,7 +3,7 @@ package sim
 import (
 	"time"
 
-	"kineshim/node/checks"
+	"kineshim/status/checks"
 )
 
 // recoveryScenarios have one failure each, from which the cluster must recover by itself.

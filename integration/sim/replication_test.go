@@ -4,7 +4,7 @@ import (
 	"syscall"
 	"time"
 
-	"kineshim/failover/postgres"
+	"kineshim/postgres"
 )
 
 const (

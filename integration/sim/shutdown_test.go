@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"kineshim/failover/control"
+	"kineshim/failover/shutdown"
 	"kineshim/internal/timers"
-	"kineshim/node/shutdown"
 	pb "kineshim/proto"
 
 	"google.golang.org/grpc"

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"kineshim/failover/datanode"
-	"kineshim/failover/pgupgrade"
-	"kineshim/failover/postgres"
+	"kineshim/postgres"
+	"kineshim/postgres/pgupgrade"
 )
 
 const (

@@ -3,9 +3,9 @@ package sim
 import (
 	"slices"
 
-	"kineshim/failover/postgres"
 	"kineshim/internal/damage"
 	"kineshim/internal/record"
+	"kineshim/postgres"
 )
 
 // entry is an index into a wal.

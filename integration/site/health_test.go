@@ -15,7 +15,7 @@ import (
 	"kineshim/integration/harness/healthcheck"
 	"kineshim/integration/lab/testnet"
 	"kineshim/internal/health"
-	"kineshim/internal/health/alarm"
+	"kineshim/status/alarm"
 )
 
 // inbox receives alarms.

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"kineshim/internal/health"
-	"kineshim/internal/health/alarm"
+	"kineshim/status/alarm"
 )
 
 // The directories are below /var/lib, which is a host's only file system that isn't an overlay.

@@ -32,7 +32,7 @@ func newSiteWithVPS(t *testing.T, page *Page, packages string) (s *Site, initOut
 	return s, initOutput, s.Node2.Run(JoinCommands(initOutput)[0])
 }
 
-// integration/enrol has the routers and the refusals. This tests the page's commands with the real unit.
+// integration/enroll has the routers and the refusals. This tests the page's commands with the real unit.
 func TestRemoteJoin_Package(t *testing.T) {
 	page := ReadPage(t, remoteWitnessPage, "In a container")
 	s, initOutput, joinOutput := newSiteWithVPS(t, page, "")

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
-	"kineshim/internal/health/alarm"
+	"kineshim/status/alarm"
 )
 
 // brokenNeed is one way in which a takeover would leave applications down.

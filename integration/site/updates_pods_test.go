@@ -10,7 +10,7 @@ import (
 
 	"kineshim/integration/lab/testnet"
 	"kineshim/internal/health"
-	"kineshim/internal/health/alarm"
+	"kineshim/status/alarm"
 )
 
 // The pods listen on their hosts' addresses, so a client can tell which of them work.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
-	"kineshim/internal/health/alarm"
+	"kineshim/status/alarm"
 )
 
 func TestVolumeRecovery_AfterAPowerCut(t *testing.T) {

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"kineshim/internal/health/alarm"
 	pb "kineshim/proto"
+	"kineshim/status/alarm"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"

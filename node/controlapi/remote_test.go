@@ -17,11 +17,11 @@ import (
 	"kineshim/internal/pki/grpctls"
 	"kineshim/internal/process/loglimit"
 	"kineshim/internal/record"
-	"kineshim/node/members"
 	pb "kineshim/proto"
 	"kineshim/raftwitness"
 	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/transport"
+	"kineshim/status/members"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"

@@ -6,8 +6,8 @@ import (
 	"net"
 	"time"
 
-	"kineshim/failover/postgres/pgexec"
 	"kineshim/internal/process/loglimit"
+	"kineshim/postgres/pgexec"
 
 	"golang.org/x/sys/unix"
 )

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/failover/postgres/pgexec"
 	"kineshim/internal/process/loglimit"
+	"kineshim/postgres/pgexec"
 
 	"golang.org/x/sys/unix"
 )

@@ -11,10 +11,10 @@ import (
 	"kineshim/internal/config"
 	"kineshim/internal/record"
 	"kineshim/kineshim/native/membership"
-	"kineshim/node/members"
 	pb "kineshim/proto"
 	"kineshim/raftwitness"
 	"kineshim/raftwitness/member"
+	"kineshim/status/members"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"

@@ -14,9 +14,9 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/record"
-	"kineshim/node/members"
 	pb "kineshim/proto"
 	"kineshim/raftwitness/member"
+	"kineshim/status/members"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"

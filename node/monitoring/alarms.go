@@ -10,12 +10,12 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/health"
-	"kineshim/internal/health/alarm"
-	"kineshim/internal/health/incident"
 	"kineshim/internal/process/optional"
 	"kineshim/internal/record"
-	"kineshim/node/members"
 	"kineshim/raftwitness/member"
+	"kineshim/status/alarm"
+	"kineshim/status/incident"
+	"kineshim/status/members"
 )
 
 // Alarms is a data node's notifier. It exists before the voter, which passes it other members'

@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"time"
 
-	"kineshim/internal/health/monitor/nodemetrics"
-	"kineshim/internal/health/statuspage"
-	"kineshim/node/statustext"
 	pb "kineshim/proto"
+	"kineshim/status/monitor/nodemetrics"
+	"kineshim/status/statuspage"
+	"kineshim/status/statustext"
 )
 
 // backupSample returns nil if no backup is configured.

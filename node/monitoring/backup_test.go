@@ -6,9 +6,9 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"kineshim/internal/health/monitor/nodemetrics"
-	"kineshim/internal/health/statuspage"
 	pb "kineshim/proto"
+	"kineshim/status/monitor/nodemetrics"
+	"kineshim/status/statuspage"
 )
 
 func TestBackup_InMetricsAndOnPage(t *testing.T) {

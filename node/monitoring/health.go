@@ -8,11 +8,11 @@ import (
 
 	"kineshim/backup"
 	"kineshim/internal/health"
-	"kineshim/internal/health/monitor"
 	"kineshim/internal/pki"
 	"kineshim/internal/process/optional"
-	"kineshim/node/checks"
 	pb "kineshim/proto"
+	"kineshim/status/checks"
+	"kineshim/status/monitor"
 )
 
 // Report returns this node's health report. It is as old as the agent's last decision, and doesn't block.

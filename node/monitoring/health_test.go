@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/health/monitor"
+	"kineshim/status/monitor"
 )
 
 func TestCertificates_NamesTheOverdueOnes(t *testing.T) {

@@ -7,13 +7,13 @@ import (
 	"kineshim/failover/decide"
 	"kineshim/failover/report"
 	"kineshim/internal/health"
-	"kineshim/internal/health/monitor"
-	"kineshim/internal/health/monitor/nodemetrics"
 	"kineshim/internal/pki"
 	"kineshim/internal/process/optional"
 	"kineshim/internal/version"
 	"kineshim/kineshim/native"
 	pb "kineshim/proto"
+	"kineshim/status/monitor"
+	"kineshim/status/monitor/nodemetrics"
 )
 
 // Measures returns the histograms for the engine.

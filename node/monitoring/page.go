@@ -10,9 +10,9 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/health"
-	"kineshim/internal/health/statuspage"
 	"kineshim/kineshim/native"
 	"kineshim/raftwitness/member"
+	"kineshim/status/statuspage"
 
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"

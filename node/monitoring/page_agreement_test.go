@@ -5,11 +5,11 @@ import (
 	"time"
 
 	"kineshim/internal/health"
-	"kineshim/internal/health/statuspage"
-	"kineshim/internal/health/statuspage/pagetest"
-	"kineshim/node/checks"
-	"kineshim/node/statustext"
 	pb "kineshim/proto"
+	"kineshim/status/checks"
+	"kineshim/status/statuspage"
+	"kineshim/status/statuspage/pagetest"
+	"kineshim/status/statustext"
 )
 
 // world is a cluster as one server sees it.

@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"kineshim/internal/health"
-	"kineshim/internal/health/statuspage"
 	"kineshim/kineshim/native"
-	"kineshim/node/checks"
-	"kineshim/node/statustext"
 	pb "kineshim/proto"
+	"kineshim/status/checks"
+	"kineshim/status/statuspage"
+	"kineshim/status/statustext"
 )
 
 func TestClusterView_HidesStaleState(t *testing.T) {

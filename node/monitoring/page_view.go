@@ -9,13 +9,13 @@ import (
 
 	"kineshim/failover/report"
 	"kineshim/internal/health"
-	"kineshim/internal/health/monitor"
-	"kineshim/internal/health/statuspage"
 	"kineshim/internal/process/optional"
 	"kineshim/internal/version"
-	"kineshim/node/checks"
-	"kineshim/node/statustext"
 	pb "kineshim/proto"
+	"kineshim/status/checks"
+	"kineshim/status/monitor"
+	"kineshim/status/statuspage"
+	"kineshim/status/statustext"
 )
 
 // view returns the status page without its history.

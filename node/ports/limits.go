@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"kineshim/internal/config"
-	"kineshim/internal/health/monitor/nodemetrics"
 	"kineshim/internal/netio/connlimit"
 	"kineshim/internal/netio/rawio"
 	"kineshim/internal/process/loglimit"
 	"kineshim/kineshim/membudget"
+	"kineshim/status/monitor/nodemetrics"
 
 	"golang.org/x/sys/unix"
 )

@@ -12,19 +12,19 @@ import (
 	"net/netip"
 	"time"
 
+	"kineshim/enroll/certs"
 	"kineshim/failover"
-	"kineshim/failover/pgproxy"
-	"kineshim/failover/postgres"
-	"kineshim/failover/postgres/pgserver"
 	"kineshim/internal/config"
 	"kineshim/internal/netio/hostcache"
 	"kineshim/internal/pki"
 	"kineshim/internal/pki/grpctls"
 	"kineshim/internal/process/lifecycle"
 	"kineshim/internal/timers"
-	"kineshim/node/certs"
-	"kineshim/node/members"
 	"kineshim/node/ports"
+	"kineshim/postgres"
+	"kineshim/postgres/pgproxy"
+	"kineshim/postgres/pgserver"
+	"kineshim/status/members"
 )
 
 // replicationConnections limits the connections of the other node's PostgreSQL. It needs one for

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"kineshim/failover"
-	"kineshim/failover/vip"
 	"kineshim/internal/config"
 	"kineshim/internal/netio/hostcache"
 	pb "kineshim/proto"
+	"kineshim/vip"
 )
 
 // Set is a node's virtual addresses. It may be empty.

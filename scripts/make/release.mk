@@ -42,5 +42,5 @@ release-check: ## as root, run the long tests that have no result yet, or have f
 surface: ## for RELEASE=1.2.0, list what the code here offers in testkit/surface/: from then on tests fail when any of it is taken away
 	@[[ -n "$(RELEASE)" ]] || { echo "which release? make surface RELEASE=1.2.0" >&2; exit 1; }
 	@read=$$(mktemp); trap 'rm -f "$$read"' EXIT; \
-		KINESHIM_SURFACE="$$read" go test -count=1 -run '^TestReleasesAreKept$$' ./cmd/... ./failover/... ./internal/health/alarm ./proto ./raftwitness/...; \
+		KINESHIM_SURFACE="$$read" go test -count=1 -run '^TestReleasesAreKept$$' ./cmd/... ./postgres/... ./vip ./status/alarm ./proto ./raftwitness/...; \
 		LC_ALL=C sort -u "$$read" >"testkit/surface/$(RELEASE).txt"

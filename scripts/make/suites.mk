@@ -30,7 +30,7 @@ sim: ## run the real agent and voter through random faults for MINUTES=1, from F
 ifneq ($(filter-out 0,$(MUTANTS)),)
 	@SIM_MUTANTS=1 go test ./integration/sim -run 'TestMutantsAreKilled$(if $(MUTANT),/^$(MUTANT)$$)' -count=1 -timeout 2h -v $(TESTFLAGS)
 else ifneq ($(filter-out 0,$(COVER)),)
-	@for packages in ./failover,$$(echo ./failover/{actions,control,datanode,decide,gate,observe,peer,report,state,pgupgrade/cutover} | tr ' ' ,) ./raftwitness/election; do \
+	@for packages in ./failover,$$(echo ./failover/{actions,control,datanode,decide,gate,observe,peer,report,state,cutover} | tr ' ' ,) ./raftwitness/election; do \
 		go test ./integration/sim -run TestSimulation -count=1 -coverpkg "$$packages"; done
 else
 	@SIM_MINUTES=$(or $(MINUTES),1) SIM_FROM=$(FROM) SIM_SEED=$(SEED) go test ./integration/sim -run 'TestExplore/./$(ONLY)' -count=1 -timeout 0 -v $(TESTFLAGS) | grep -vE '^( *=== | +--- PASS)'
@@ -95,14 +95,14 @@ upgrade-test: setup build ## clusters of released versions change to this one an
 .PHONY: damage-test
 damage-test: setup build ## CASES=150 generated cases with a damaged file and as many with healthy disks, starting from SEED=1, and fixed scenarios, on CLUSTERS=2 at a time (a few are part of `make test-all`); POSTGRES=18 unpacks and uses that version; COST=1 measures the scrub instead
 ifneq ($(filter-out 0,$(COST)),)
-	@KINESHIM_BIN_DIR="$(abspath $(BIN))" KINESHIM_COST=1 go test -p 1 ./failover/postgres/scrub ./integration/e2e -run '^TestScrubCost_' -count=1 -timeout 1h -v $(TESTFLAGS)
+	@KINESHIM_BIN_DIR="$(abspath $(BIN))" KINESHIM_COST=1 go test -p 1 ./postgres/scrub ./integration/e2e -run '^TestScrubCost_' -count=1 -timeout 1h -v $(TESTFLAGS)
 else
 	@$(if $(POSTGRES),bin=$$(scripts/postgres-tree.sh $(POSTGRES) "$${TREES:-/var/tmp/kineshim-postgres}/$(POSTGRES)") && PATH="$$bin:$$PATH") \
 		KINESHIM_BIN_DIR="$(abspath $(BIN))" KINESHIM_LONG=1 KINESHIM_CASES=$(or $(CASES),150) KINESHIM_SEED=$(SEED) scripts/in-memory.sh go test ./integration/e2e/diskfaults -count=1 -parallel $(or $(CLUSTERS),2) -timeout 12h -v $(TESTFLAGS)
 endif
 
 .PHONY: postgres-test
-postgres-test: ## the tests that use PostgreSQL, on VERSIONS="14 15 16 17 18", unpacked from Debian's and conda-forge's packages if they aren't installed (PACKAGES="./failover/postgres/..." for some)
+postgres-test: ## the tests that use PostgreSQL, on VERSIONS="14 15 16 17 18", unpacked from Debian's and conda-forge's packages if they aren't installed (PACKAGES="./postgres/..." for some)
 	@scripts/in-memory.sh scripts/postgres-test.sh "$(or $(VERSIONS),14 15 16 17 18)" $(TESTFLAGS)
 
 .PHONY: promotion-test

@@ -167,7 +167,7 @@ func commandSuites(src testSources) []*suite {
 		// CI has run the same packages on the installed version, 15.
 		name: "postgres-versions", areas: "postgres", guess: 6 * time.Minute,
 		tests: words("14 16 17 18"), core: words("18"),
-		command: `PACKAGES="./failover/postgres/... ./failover/pgproxy" ` +
+		command: `PACKAGES="./postgres/..." ` +
 			long + `scripts/postgres-test.sh "$TEST" "$@" -p 3`,
 	}, {
 		name: "postgres-engine", areas: "postgres engine", guess: 3 * time.Minute, tests: words("14 18"),
@@ -199,8 +199,8 @@ func commandSuites(src testSources) []*suite {
 	}, {
 		// Judged by its exit code: -short skips what needs servers.
 		name: "race", areas: "failover engine", guess: 3 * time.Minute,
-		tests: words("backup cmd failover integration internal kineshim node proto raftwitness restarts scripts " +
-			"volumes workloads"),
+		tests: words("backup cmd databases doctor enroll failover integration internal k3s kineshim node postgres proto " +
+			"raftwitness restarts scripts status vip volumes workloads"),
 		command: `make race-test ONLY="$TEST"`,
 	}, {
 		name: "vet", areas: "install", guess: 5 * time.Minute, tests: words("modules"),

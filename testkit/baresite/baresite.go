@@ -18,15 +18,15 @@ import (
 	"time"
 
 	"kineshim/internal/health"
-	"kineshim/internal/health/alarm"
 	"kineshim/internal/health/healthtest"
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
 	"kineshim/internal/timers"
-	"kineshim/node/members"
 	"kineshim/raftwitness"
 	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/transport"
+	"kineshim/status/alarm"
+	"kineshim/status/members"
 )
 
 const (

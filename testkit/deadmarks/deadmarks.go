@@ -6,7 +6,7 @@ import (
 	"encoding/binary"
 	"os"
 
-	"kineshim/failover/postgres/pgpage"
+	"kineshim/postgres/pgpage"
 )
 
 // From storage/bufpage.h, storage/itemid.h and access/nbtree.h.

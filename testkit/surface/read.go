@@ -17,7 +17,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"kineshim/internal/cli"
-	"kineshim/internal/health/monitor"
+	"kineshim/status/monitor"
 )
 
 // CommandLine returns the commands of kineshim or raftwitness, and the flags, each of which is

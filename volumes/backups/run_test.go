@@ -23,7 +23,7 @@ import (
 	"kineshim/backup/store"
 	"kineshim/internal/config"
 	"kineshim/internal/health"
-	"kineshim/internal/k3s/k3sdata"
+	"kineshim/k3s/k3sdata"
 	"kineshim/kineshim/native"
 	"kineshim/testkit/enginehost"
 	"kineshim/testkit/pgtest"

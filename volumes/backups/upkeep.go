@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"kineshim/internal/k3s/k3sdata"
+	"kineshim/k3s/k3sdata"
 	"kineshim/volumes"
 	"kineshim/volumes/restic"
 )

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/health/alarm"
+	"kineshim/status/alarm"
 	"kineshim/testkit/testenv"
 )
 

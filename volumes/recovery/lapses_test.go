@@ -15,11 +15,11 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/health"
-	"kineshim/internal/health/alarm"
 	"kineshim/internal/health/healthtest"
 	"kineshim/internal/record"
-	"kineshim/node/hostreport"
 	pb "kineshim/proto"
+	"kineshim/status/alarm"
+	"kineshim/status/hostreport"
 )
 
 // alarmedSite adds the rest of an alarm's way on node2: the daemon's store and collector, the notifier, and a

@@ -16,7 +16,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"kineshim/internal/config"
-	"kineshim/internal/k3s/k3sdata"
+	"kineshim/k3s/k3sdata"
 	"kineshim/restarts"
 	"kineshim/workloads"
 	"kineshim/workloads/identity"

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/k3s/k3sdata"
+	"kineshim/k3s/k3sdata"
 	"kineshim/testkit/k3stest"
 	"kineshim/volumes"
 	"kineshim/volumes/guard"

@@ -12,8 +12,8 @@ import (
 	core "k8s.io/api/core/v1"
 
 	"kineshim/internal/fsutil"
-	"kineshim/internal/k3s/k3sdata"
 	"kineshim/internal/timers"
+	"kineshim/k3s/k3sdata"
 	"kineshim/volumes"
 )
 

@@ -18,7 +18,7 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/sys/unix"
 
-	"kineshim/internal/k3s/k3sdata"
+	"kineshim/k3s/k3sdata"
 	"kineshim/testkit/k3stest"
 	"kineshim/volumes"
 	"kineshim/volumes/guard"

@@ -11,7 +11,7 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"kineshim/internal/k3s/k3sdata"
+	"kineshim/k3s/k3sdata"
 	"kineshim/testkit/k3stest"
 	"kineshim/volumes"
 	"kineshim/volumes/guard"

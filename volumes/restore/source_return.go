@@ -11,7 +11,7 @@ import (
 	core "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"kineshim/internal/k3s/k3sdata"
+	"kineshim/k3s/k3sdata"
 	"kineshim/volumes"
 	"kineshim/workloads/kube"
 	"kineshim/workloads/rules"

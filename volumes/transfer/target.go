@@ -8,8 +8,8 @@ import (
 	"fmt"
 	"time"
 
-	"kineshim/internal/k3s/k3sdata"
 	"kineshim/internal/timers"
+	"kineshim/k3s/k3sdata"
 	"kineshim/volumes"
 )
 

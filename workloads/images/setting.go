@@ -5,7 +5,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"kineshim/internal/k3s/k3sdata"
+	"kineshim/k3s/k3sdata"
 	"kineshim/workloads/identity"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"k8s.io/client-go/rest"
 
-	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/k3s/k3sconfig"
 	"kineshim/workloads/kube"
 )
 

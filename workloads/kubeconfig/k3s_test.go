@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/k3s/k3sconfig"
 	"kineshim/testkit/k3stest"
 )
 

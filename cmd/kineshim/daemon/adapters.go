@@ -7,9 +7,6 @@ import (
 	"time"
 
 	"kineshim/failover/datanode"
-	"kineshim/failover/postgres"
-	"kineshim/failover/postgres/pgserver"
-	"kineshim/failover/postgres/pgsession"
 	"kineshim/failover/state"
 	"kineshim/internal/damage"
 	"kineshim/internal/process/memory"
@@ -17,6 +14,9 @@ import (
 	"kineshim/kineshim/engine"
 	"kineshim/kineshim/kinetable"
 	"kineshim/kineshim/native/replica"
+	"kineshim/postgres"
+	"kineshim/postgres/pgserver"
+	"kineshim/postgres/pgsession"
 	pb "kineshim/proto"
 )
 

@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"net"
 
-	"kineshim/failover/apibalancer"
 	"kineshim/internal/config"
 	"kineshim/internal/fsutil"
-	"kineshim/node/apiservers"
 	"kineshim/node/ports"
 	pb "kineshim/proto"
+	"kineshim/vip/apibalancer"
+	"kineshim/vip/apiservers"
 )
 
 // startBalancer serves the balancer for the Kubernetes API, if it is configured.

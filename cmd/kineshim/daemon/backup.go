@@ -6,10 +6,10 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"kineshim/backup"
+	"kineshim/backup/backupconfig"
+	"kineshim/databases/appdump"
 	"kineshim/internal/config"
 	"kineshim/internal/damage"
-	"kineshim/node/appdump"
-	"kineshim/node/backupconfig"
 	pb "kineshim/proto"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"kineshim/cmd/kineshim/enrol"
+	"kineshim/enroll"
 	"kineshim/internal/config"
 	"kineshim/internal/config/configcheck"
 	"kineshim/internal/config/settings"

@@ -8,13 +8,13 @@ import (
 	"log/slog"
 	"time"
 
-	"kineshim/cmd/kineshim/enrol"
-	"kineshim/failover/postgres"
-	"kineshim/failover/postgres/pgserver"
-	"kineshim/failover/vip"
+	"kineshim/enroll"
 	"kineshim/internal/config"
 	"kineshim/internal/config/settings"
 	"kineshim/node/vips"
+	"kineshim/postgres"
+	"kineshim/postgres/pgserver"
+	"kineshim/vip"
 )
 
 // cleanUpTimeout limits a clean-up, because it delays the restart of kineshim.

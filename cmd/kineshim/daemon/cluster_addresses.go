@@ -8,9 +8,9 @@ import (
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"kineshim/internal/k3s/k3sdata"
+	"kineshim/databases/plaintext"
 	"kineshim/internal/timers"
-	"kineshim/node/applications/plaintext"
+	"kineshim/k3s/k3sdata"
 )
 
 // listAddressesEvery is how soon a new address of this machine is known on both servers.

@@ -3,8 +3,8 @@ package daemon
 import (
 	"context"
 
+	"kineshim/enroll/certs"
 	"kineshim/internal/pki/clientcerts"
-	"kineshim/node/certs"
 	pb "kineshim/proto"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"kineshim/internal/health"
-	"kineshim/node/members"
+	"kineshim/status/members"
 )
 
 // awaitOwnAddresses waits for DNS if the Raft port is on a host name that has never been

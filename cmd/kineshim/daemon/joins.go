@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"kineshim/cmd/kineshim/enrol"
-	"kineshim/node/replacement"
+	"kineshim/enroll"
+	"kineshim/enroll/replacement"
 	"kineshim/raftwitness/join"
 )
 

@@ -3,7 +3,7 @@ package daemon
 import (
 	"time"
 
-	"kineshim/failover/disk"
+	"kineshim/internal/disk"
 	"kineshim/internal/fsutil"
 	"kineshim/internal/health"
 	"kineshim/internal/process/memory"

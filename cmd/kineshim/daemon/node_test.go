@@ -7,11 +7,11 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/failover/postgres"
+	"kineshim/enroll/passwords"
 	"kineshim/internal/config"
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
-	"kineshim/node/passwords"
+	"kineshim/postgres"
 	"kineshim/raftwitness/member"
 	"kineshim/testkit/pgtest/pgbin"
 )

@@ -3,8 +3,8 @@ package daemon
 import (
 	"context"
 
-	"kineshim/cmd/kineshim/enrol"
-	"kineshim/failover/pgupgrade"
+	"kineshim/enroll"
+	"kineshim/postgres/pgupgrade"
 )
 
 // newPostgresSuccessor creates a copy of the databases under another major version of PostgreSQL;

@@ -7,10 +7,10 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"kineshim/backup/catalog"
+	"kineshim/backup/recovery"
 	"kineshim/internal/config/settings"
-	"kineshim/internal/k3s/k3sdata"
+	"kineshim/k3s/k3sdata"
 	"kineshim/kineshim/engine"
-	"kineshim/node/recovery"
 )
 
 // createRecovery creates the worker that finishes kineshim init --from, which the control API needs.

@@ -10,13 +10,13 @@ import (
 	"strings"
 	"time"
 
-	"kineshim/cmd/kineshim/enrol"
-	"kineshim/failover/postgres"
+	"kineshim/databases/applications"
+	"kineshim/enroll"
 	"kineshim/internal/config"
 	"kineshim/internal/config/configcheck"
 	"kineshim/internal/config/reload"
 	"kineshim/internal/config/settings"
-	"kineshim/node/applications"
+	"kineshim/postgres"
 	"kineshim/raftwitness/join"
 	"kineshim/raftwitness/member"
 )

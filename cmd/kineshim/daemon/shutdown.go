@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 
-	"kineshim/cmd/kineshim/enrol"
+	"kineshim/enroll"
 	"kineshim/failover/control"
+	"kineshim/failover/shutdown"
 	"kineshim/node/controlapi"
-	"kineshim/node/shutdown"
 	pb "kineshim/proto"
 )
 

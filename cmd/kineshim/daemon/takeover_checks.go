@@ -6,15 +6,15 @@ import (
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"kineshim/failover/apibalancer"
+	"kineshim/databases/applications"
 	"kineshim/internal/health"
-	"kineshim/internal/k3s/k3sdata"
 	"kineshim/internal/process/optional"
-	"kineshim/node/apiservers"
-	"kineshim/node/applications"
-	"kineshim/node/firewall"
-	"kineshim/node/hostreport"
+	"kineshim/k3s/k3sdata"
 	pb "kineshim/proto"
+	"kineshim/status/firewall"
+	"kineshim/status/hostreport"
+	"kineshim/vip/apibalancer"
+	"kineshim/vip/apiservers"
 )
 
 // createTakeoverChecks creates the checks of what applications need from this machine in a failover.

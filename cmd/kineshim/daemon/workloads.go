@@ -11,12 +11,12 @@ import (
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"kineshim/backup/recovery"
 	"kineshim/failover/control"
 	"kineshim/failover/report"
 	"kineshim/internal/config"
 	"kineshim/internal/health"
-	"kineshim/internal/k3s/k3ssetup"
-	"kineshim/node/recovery"
+	"kineshim/k3s/k3ssetup"
 	pb "kineshim/proto"
 	"kineshim/raftwitness/transport"
 	"kineshim/volumes"

@@ -11,9 +11,9 @@ import (
 	"kineshim/internal/config"
 	"kineshim/internal/config/settings"
 	"kineshim/internal/health"
-	"kineshim/internal/health/alarm"
 	"kineshim/internal/record"
-	"kineshim/node/members"
+	"kineshim/status/alarm"
+	"kineshim/status/members"
 )
 
 // allAvailable reports whether the datastore of every cluster is known to be available. The witness's

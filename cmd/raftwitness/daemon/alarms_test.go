@@ -7,8 +7,8 @@ import (
 
 	"kineshim/internal/fsutil"
 	"kineshim/internal/health"
-	"kineshim/node/members"
 	"kineshim/raftwitness/member"
+	"kineshim/status/members"
 )
 
 func TestAlarmView_FailedVoterStillSeesTheDisk(t *testing.T) {

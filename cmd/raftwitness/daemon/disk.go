@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"kineshim/internal/fsutil"
-	"kineshim/internal/health/monitor"
+	"kineshim/status/monitor"
 )
 
 const (

@@ -9,14 +9,14 @@ import (
 
 	"kineshim/internal/bytesize"
 	"kineshim/internal/health"
-	"kineshim/internal/health/alarm"
-	"kineshim/internal/health/monitor"
-	"kineshim/internal/health/statuspage"
 	"kineshim/internal/netio/dialfailure"
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
-	"kineshim/node/members"
 	"kineshim/raftwitness"
+	"kineshim/status/alarm"
+	"kineshim/status/members"
+	"kineshim/status/monitor"
+	"kineshim/status/statuspage"
 )
 
 // sharedReportAge is how long a shared witness reuses a report. It limits what pages, metrics and alarms

@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"kineshim/internal/health"
-	"kineshim/internal/health/alarm"
-	"kineshim/internal/health/overview"
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
 	"kineshim/raftwitness"
+	"kineshim/status/alarm"
+	"kineshim/status/overview"
 )
 
 func TestCertificate_AdvisesAReplacementOnlyOnceExpired(t *testing.T) {

@@ -6,8 +6,8 @@ import (
 	"net/netip"
 
 	"kineshim/internal/netio/hostcache"
-	"kineshim/node/members"
-	"kineshim/node/routes"
+	"kineshim/status/members"
+	"kineshim/status/routes"
 )
 
 // awaitOwnAddresses waits for DNS if the witness listens on a host name that has never been

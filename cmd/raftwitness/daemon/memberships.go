@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"kineshim/cmd/raftwitness/sites"
+	"kineshim/enroll/sites"
 	"kineshim/internal/record"
 	"kineshim/raftwitness"
 	"kineshim/raftwitness/incarnation"

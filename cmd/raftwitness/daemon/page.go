@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"kineshim/internal/health"
-	"kineshim/internal/health/monitor"
-	"kineshim/internal/health/overview"
-	"kineshim/internal/health/statuspage"
 	"kineshim/internal/record"
 	"kineshim/internal/version"
 	"kineshim/raftwitness"
+	"kineshim/status/monitor"
+	"kineshim/status/overview"
+	"kineshim/status/statuspage"
 )
 
 // pages returns the handler of the health checks and the status page, and its TLS settings; see

@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"kineshim/internal/health"
-	"kineshim/internal/health/alarm"
-	"kineshim/internal/health/statuspage"
-	"kineshim/internal/health/statuspage/pagetest"
 	"kineshim/internal/record"
 	"kineshim/raftwitness"
+	"kineshim/status/alarm"
+	"kineshim/status/statuspage"
+	"kineshim/status/statuspage/pagetest"
 )
 
 // seen is what the witness shows while the servers answer with these reports; nil: one doesn't answer.

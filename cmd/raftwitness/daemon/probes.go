@@ -1,8 +1,8 @@
 package daemon
 
 import (
-	"kineshim/internal/health/monitor"
 	"kineshim/internal/version"
+	"kineshim/status/monitor"
 )
 
 // probes is called for each request to the health pages.

@@ -9,7 +9,7 @@ import (
 	"kineshim/internal/config/configcheck"
 	"kineshim/internal/config/reload"
 	"kineshim/internal/config/settings"
-	"kineshim/internal/health/alarm"
+	"kineshim/status/alarm"
 )
 
 // File is a witness's configuration file.

@@ -10,16 +10,16 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kineshim/cmd/raftwitness/sites"
+	"kineshim/enroll/sites"
 	"kineshim/internal/config/settings"
 	"kineshim/internal/health"
-	"kineshim/internal/health/alarm"
 	"kineshim/internal/process/service"
 	"kineshim/internal/record"
 	"kineshim/internal/version"
-	"kineshim/node/members"
 	"kineshim/raftwitness"
 	"kineshim/raftwitness/member"
+	"kineshim/status/alarm"
+	"kineshim/status/members"
 )
 
 var errStopped = errors.New("its voter was stopped")

@@ -15,12 +15,12 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/config/reload"
-	"kineshim/internal/health/alarm"
-	"kineshim/internal/health/monitor"
 	"kineshim/internal/netio/hostcache"
 	"kineshim/internal/process/lifecycle"
 	"kineshim/internal/process/service"
 	"kineshim/raftwitness/transport"
+	"kineshim/status/alarm"
+	"kineshim/status/monitor"
 )
 
 // garbagePercent starts garbage collection at a heap of 2 MB instead of the default 4 MB. A witness

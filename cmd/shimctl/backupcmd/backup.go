@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kineshim/backup/archive"
+	"kineshim/backup/backupconfig"
 	"kineshim/backup/backupflags"
 	"kineshim/backup/catalog"
 	"kineshim/backup/replay"
@@ -21,7 +22,6 @@ import (
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/cmd/shimctl/volumescmd"
 	"kineshim/internal/config"
-	"kineshim/node/backupconfig"
 	"kineshim/proto"
 )
 

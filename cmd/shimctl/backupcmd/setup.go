@@ -20,7 +20,7 @@ import (
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/cmd/shimctl/volumescmd"
 	"kineshim/internal/config"
-	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/k3s/k3sconfig"
 	"kineshim/proto"
 )
 

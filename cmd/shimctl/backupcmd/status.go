@@ -13,12 +13,12 @@ import (
 	"kineshim/cmd/shimctl/statuscmd"
 	"kineshim/internal/cli/termsafe"
 	"kineshim/internal/health"
-	"kineshim/internal/health/alarm"
-	"kineshim/internal/health/overview"
-	"kineshim/internal/health/overview/terminal"
-	"kineshim/node/checks"
-	"kineshim/node/statustext"
 	"kineshim/proto"
+	"kineshim/status/alarm"
+	"kineshim/status/checks"
+	"kineshim/status/overview"
+	"kineshim/status/overview/terminal"
+	"kineshim/status/statustext"
 )
 
 func newStatus(a *command.App) *cobra.Command {

@@ -12,9 +12,9 @@ import (
 
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/transfercmd"
-	"kineshim/failover/postgres/osuser"
-	"kineshim/failover/postgres/pgexec"
 	"kineshim/internal/config"
+	"kineshim/postgres/osuser"
+	"kineshim/postgres/pgexec"
 	"kineshim/proto"
 )
 

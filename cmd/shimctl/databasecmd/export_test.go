@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	. "kineshim/cmd/shimctl/internal/clitest"
-	"kineshim/failover/postgres/pgexec"
+	"kineshim/postgres/pgexec"
 	"kineshim/proto"
 	"kineshim/testkit/pgtest/pgbin"
 	"kineshim/testkit/testenv"

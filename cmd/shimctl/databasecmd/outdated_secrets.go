@@ -17,7 +17,7 @@ import (
 
 	"kineshim/cmd/shimctl/internal/client"
 	"kineshim/cmd/shimctl/workloadscmd"
-	"kineshim/internal/k3s/k3sdata"
+	"kineshim/k3s/k3sdata"
 	"kineshim/proto"
 	"kineshim/workloads/kube"
 	"kineshim/workloads/kubeconfig"

@@ -15,8 +15,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"kineshim/cmd/shimctl/internal/command"
-	"kineshim/failover/pgproxy"
-	"kineshim/failover/postgres/pgexec"
+	"kineshim/postgres/pgexec"
+	"kineshim/postgres/pgproxy"
 	"kineshim/proto"
 )
 

@@ -20,16 +20,16 @@ import (
 	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"kineshim/cmd/shimctl/doctor"
-	"kineshim/cmd/shimctl/doctor/finding"
+	"kineshim/backup/backupconfig"
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
+	"kineshim/doctor"
+	"kineshim/doctor/finding"
 	"kineshim/internal/config"
 	"kineshim/internal/health"
 	"kineshim/internal/version"
-	"kineshim/node/backupconfig"
-	"kineshim/node/hostreport"
 	"kineshim/proto"
+	"kineshim/status/hostreport"
 )
 
 // NewDoctor returns the command doctor.

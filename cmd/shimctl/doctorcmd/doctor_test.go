@@ -10,10 +10,10 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"kineshim/cmd/shimctl/doctor/finding"
 	. "kineshim/cmd/shimctl/internal/clitest"
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
+	"kineshim/doctor/finding"
 	"kineshim/internal/health"
 	"kineshim/proto"
 )

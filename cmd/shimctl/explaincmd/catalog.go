@@ -8,7 +8,7 @@ import (
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/internal/cli/textinput"
 	"kineshim/internal/health"
-	"kineshim/internal/health/alarm"
+	"kineshim/status/alarm"
 )
 
 // catalog has explanations, sorted by name. It is the output of -o json.

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"kineshim/internal/health"
-	"kineshim/internal/health/overview/terminal"
+	"kineshim/status/overview/terminal"
 )
 
 // printer lays out explanations as text.

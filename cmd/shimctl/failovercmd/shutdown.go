@@ -13,8 +13,8 @@ import (
 	"kineshim/cmd/shimctl/internal/client"
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
+	"kineshim/failover/shutdown"
 	"kineshim/internal/timers"
-	"kineshim/node/shutdown"
 	"kineshim/proto"
 )
 

@@ -21,8 +21,8 @@ import (
 	"kineshim/cmd/shimctl/internal/render"
 	"kineshim/internal/cli/termsafe"
 	"kineshim/internal/health"
-	"kineshim/node/checks"
 	"kineshim/proto"
+	"kineshim/status/checks"
 )
 
 // logProgressEvery is the interval of progress lines if stderr isn't a terminal.

@@ -12,9 +12,9 @@ import (
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/cmd/shimctl/internal/k3shost"
 	"kineshim/internal/config"
-	"kineshim/internal/k3s/k3sconfig"
-	"kineshim/internal/k3s/k3sdata"
-	"kineshim/internal/k3s/k3ssetup"
+	"kineshim/k3s/k3sconfig"
+	"kineshim/k3s/k3sdata"
+	"kineshim/k3s/k3ssetup"
 	"kineshim/testkit/k3stest"
 )
 

@@ -8,15 +8,15 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"kineshim/backup/recovery"
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/cmd/shimctl/internal/k3shost"
 	"kineshim/internal/config"
-	"kineshim/internal/k3s/k3sdata"
-	"kineshim/internal/k3s/k3ssetup"
 	"kineshim/internal/process/service"
 	"kineshim/internal/timers"
-	"kineshim/node/recovery"
+	"kineshim/k3s/k3sdata"
+	"kineshim/k3s/k3ssetup"
 )
 
 func newInstallCommand(a *command.App) *cobra.Command {

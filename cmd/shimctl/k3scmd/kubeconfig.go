@@ -12,7 +12,7 @@ import (
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/k3shost"
 	"kineshim/internal/fsutil"
-	"kineshim/internal/k3s/k3ssetup"
+	"kineshim/k3s/k3ssetup"
 )
 
 func newKubeconfig(a *command.App) *cobra.Command {

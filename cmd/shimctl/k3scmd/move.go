@@ -10,10 +10,10 @@ import (
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/cmd/shimctl/internal/k3shost"
-	"kineshim/cmd/shimctl/k3smove"
 	"kineshim/cmd/shimctl/transfercmd"
-	"kineshim/internal/k3s/k3sconfig"
 	"kineshim/internal/process/service"
+	"kineshim/k3s/k3sconfig"
+	"kineshim/k3s/k3smove"
 )
 
 // defaultK3sWait is enough for a large cluster on a slow machine.

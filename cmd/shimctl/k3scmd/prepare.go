@@ -12,9 +12,9 @@ import (
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/k3shost"
 	"kineshim/cmd/shimctl/internal/render"
-	"kineshim/internal/k3s/k3sconfig"
-	"kineshim/internal/k3s/k3sdata"
-	"kineshim/internal/k3s/k3ssetup"
+	"kineshim/k3s/k3sconfig"
+	"kineshim/k3s/k3sdata"
+	"kineshim/k3s/k3ssetup"
 )
 
 func newPrepare(a *command.App) *cobra.Command {

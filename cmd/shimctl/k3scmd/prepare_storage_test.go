@@ -8,8 +8,8 @@ import (
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/console"
 	"kineshim/cmd/shimctl/internal/k3shost"
-	"kineshim/internal/k3s/k3sconfig"
-	"kineshim/internal/k3s/k3sdata"
+	"kineshim/k3s/k3sconfig"
+	"kineshim/k3s/k3sdata"
 	"kineshim/testkit/k3stest"
 )
 

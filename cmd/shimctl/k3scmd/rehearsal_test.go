@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"kineshim/cmd/shimctl/internal/exitcode"
-	"kineshim/internal/k3s/k3sconfig"
-	"kineshim/internal/k3s/k3ssetup"
+	"kineshim/k3s/k3sconfig"
+	"kineshim/k3s/k3ssetup"
 	"kineshim/testkit/k3stest"
 )
 

@@ -11,9 +11,9 @@ import (
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/cmd/shimctl/internal/k3shost"
 	"kineshim/internal/config"
-	"kineshim/internal/k3s/k3sdata"
-	"kineshim/internal/k3s/k3ssetup"
 	"kineshim/internal/process/service"
+	"kineshim/k3s/k3sdata"
+	"kineshim/k3s/k3ssetup"
 	"kineshim/restarts"
 )
 

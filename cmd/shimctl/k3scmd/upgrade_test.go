@@ -12,7 +12,7 @@ import (
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/cmd/shimctl/internal/k3shost"
 	"kineshim/internal/config"
-	"kineshim/internal/k3s/k3sdata"
+	"kineshim/k3s/k3sdata"
 	"kineshim/testkit/k3stest"
 )
 

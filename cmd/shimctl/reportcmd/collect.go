@@ -17,11 +17,11 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"kineshim/failover/postgres/postmaster"
 	"kineshim/internal/fsutil"
 	"kineshim/internal/process/optional"
 	"kineshim/internal/process/procgroup"
 	"kineshim/internal/version"
+	"kineshim/postgres/postmaster"
 	"kineshim/proto"
 )
 

@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"kineshim/cmd/shimctl/internal/client"
+	"kineshim/enroll/passwords"
 	"kineshim/internal/cli/textinput"
 	"kineshim/internal/config"
 	"kineshim/internal/config/settings"
-	"kineshim/internal/k3s/k3ssetup"
-	"kineshim/node/passwords"
+	"kineshim/k3s/k3ssetup"
 )
 
 // machine is what a server's files say, as far as they can be read.

@@ -12,8 +12,8 @@ import (
 	"kineshim/cmd/shimctl/internal/render"
 	"kineshim/internal/health"
 	"kineshim/internal/timers"
-	"kineshim/node/checks"
 	"kineshim/restarts"
+	"kineshim/status/checks"
 )
 
 // settleFor is how long a new request waits for health, as just after a restart of the witness.

@@ -9,8 +9,8 @@ import (
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/internal/health"
 	"kineshim/internal/timers"
-	"kineshim/node/hostreport"
 	"kineshim/restarts"
+	"kineshim/status/hostreport"
 )
 
 const (

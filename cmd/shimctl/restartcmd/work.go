@@ -11,14 +11,14 @@ import (
 	"syscall"
 	"time"
 
-	"kineshim/cmd/shimctl/doctor"
+	"kineshim/doctor"
 	"kineshim/internal/cli/textinput"
 	"kineshim/internal/config"
 	"kineshim/internal/health"
 	"kineshim/internal/pki/clientcerts"
 	"kineshim/internal/version"
-	"kineshim/node/checks"
 	"kineshim/restarts"
+	"kineshim/status/checks"
 )
 
 // rebootRequiredFile is created by Debian's and Ubuntu's packages.

@@ -14,8 +14,8 @@ import (
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/render"
 	"kineshim/internal/cli/termsafe"
-	"kineshim/internal/health/overview/terminal"
 	"kineshim/proto"
+	"kineshim/status/overview/terminal"
 )
 
 // NewHistory returns the command history.

@@ -10,12 +10,12 @@ import (
 	"kineshim/cmd/shimctl/internal/render"
 	"kineshim/internal/bytesize"
 	"kineshim/internal/health"
-	"kineshim/internal/health/overview"
-	"kineshim/internal/health/overview/terminal"
 	"kineshim/internal/record"
-	"kineshim/node/checks"
-	"kineshim/node/statustext"
 	"kineshim/proto"
+	"kineshim/status/checks"
+	"kineshim/status/overview"
+	"kineshim/status/overview/terminal"
+	"kineshim/status/statustext"
 )
 
 // renderStatus returns the status as text, for a terminal with that many columns; 0: it isn't one. wide

@@ -14,8 +14,8 @@ import (
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/cmd/shimctl/internal/render"
 	"kineshim/internal/cli/termsafe"
-	"kineshim/node/checks"
 	"kineshim/proto"
+	"kineshim/status/checks"
 )
 
 const (

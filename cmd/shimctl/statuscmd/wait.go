@@ -16,11 +16,11 @@ import (
 	"kineshim/cmd/shimctl/internal/render"
 	"kineshim/internal/cli/termsafe"
 	"kineshim/internal/health"
-	"kineshim/internal/health/overview/terminal"
 	"kineshim/internal/timers"
-	"kineshim/node/checks"
-	"kineshim/node/statustext"
 	"kineshim/proto"
+	"kineshim/status/checks"
+	"kineshim/status/overview/terminal"
+	"kineshim/status/statustext"
 )
 
 const (

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"kineshim/internal/health"
-	"kineshim/node/checks"
 	"kineshim/proto"
+	"kineshim/status/checks"
 )
 
 // The kinds of conditions, as --for names them.

@@ -16,7 +16,7 @@ import (
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/cmd/shimctl/internal/render"
-	"kineshim/internal/k3s/k3sdata"
+	"kineshim/k3s/k3sdata"
 	"kineshim/kineshim/snapshot"
 	"kineshim/kineshim/snapshot/opener"
 	"kineshim/proto"

@@ -11,7 +11,7 @@ import (
 	"kineshim/cmd/shimctl/internal/client"
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/render"
-	"kineshim/internal/k3s/k3sdata"
+	"kineshim/k3s/k3sdata"
 	"kineshim/proto"
 )
 

@@ -9,8 +9,8 @@ import (
 	"kineshim/cmd/shimctl/internal/client"
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/k3shost"
-	"kineshim/cmd/shimctl/k3smove"
 	"kineshim/internal/config"
+	"kineshim/k3s/k3smove"
 )
 
 // NewMoveHost connects package k3smove to this machine and its node, which is nil if it is

@@ -11,8 +11,8 @@ import (
 
 	"kineshim/cmd/shimctl/internal/client"
 	"kineshim/cmd/shimctl/internal/command"
-	"kineshim/cmd/shimctl/k3smove"
-	"kineshim/internal/k3s/k3sdata"
+	"kineshim/k3s/k3sdata"
+	"kineshim/k3s/k3smove"
 )
 
 const stopK3sFirst = `Before you continue, make sure that it is stopped on both servers: sudo systemctl stop k3s

@@ -6,7 +6,7 @@ import (
 
 	. "kineshim/cmd/shimctl/internal/clitest"
 	"kineshim/cmd/shimctl/internal/exitcode"
-	"kineshim/internal/k3s/k3sdata"
+	"kineshim/k3s/k3sdata"
 )
 
 func TestReplace_WarnsOfRunningK3sBeforeAsking(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"kineshim/cmd/shimctl/internal/command"
-	"kineshim/internal/k3s/k3sdata"
+	"kineshim/k3s/k3sdata"
 	"kineshim/kineshim/snapshot"
 	"kineshim/restarts"
 	"kineshim/volumes"

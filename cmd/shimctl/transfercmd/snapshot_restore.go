@@ -15,7 +15,7 @@ import (
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/cmd/shimctl/internal/render"
-	"kineshim/cmd/shimctl/k3smove"
+	"kineshim/k3s/k3smove"
 	"kineshim/kineshim/snapshot"
 	"kineshim/proto"
 )

@@ -19,8 +19,8 @@ import (
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/cmd/shimctl/internal/render"
 	"kineshim/internal/version"
-	"kineshim/node/checks"
 	"kineshim/proto"
+	"kineshim/status/checks"
 )
 
 // upgrade is the state of an upgrade, and the JSON output of upgrade-check.

@@ -13,9 +13,9 @@ import (
 	"kineshim/backup/backupflags"
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/k3shost"
-	"kineshim/cmd/shimctl/k3smove"
 	"kineshim/internal/config"
 	"kineshim/internal/timers"
+	"kineshim/k3s/k3smove"
 	"kineshim/volumes"
 	"kineshim/volumes/guard"
 )

@@ -10,7 +10,7 @@ import (
 
 	. "kineshim/cmd/shimctl/internal/clitest"
 	"kineshim/cmd/shimctl/internal/exitcode"
-	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/k3s/k3sconfig"
 	"kineshim/testkit/k3stest"
 	"kineshim/volumes"
 	"kineshim/volumes/guard"

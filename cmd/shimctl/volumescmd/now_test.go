@@ -9,7 +9,7 @@ import (
 
 	. "kineshim/cmd/shimctl/internal/clitest"
 	"kineshim/cmd/shimctl/internal/command"
-	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/k3s/k3sconfig"
 )
 
 func TestBackUpNow_SaysWhatItSkips(t *testing.T) {

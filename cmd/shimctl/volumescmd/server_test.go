@@ -18,9 +18,9 @@ import (
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/k3shost"
 	"kineshim/internal/config"
-	"kineshim/internal/k3s/k3sconfig"
-	"kineshim/node/hostreport"
+	"kineshim/k3s/k3sconfig"
 	"kineshim/proto"
+	"kineshim/status/hostreport"
 	"kineshim/testkit/k3stest"
 	"kineshim/volumes"
 )

@@ -17,9 +17,9 @@ import (
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/cmd/shimctl/internal/render"
 	"kineshim/internal/cli/termsafe"
-	"kineshim/internal/health/overview/terminal"
-	"kineshim/node/statustext"
 	"kineshim/proto"
+	"kineshim/status/overview/terminal"
+	"kineshim/status/statustext"
 )
 
 // kubernetesGrace is the extra time for a request for which the node calls Kubernetes.

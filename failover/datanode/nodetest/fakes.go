@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"kineshim/failover/datanode"
-	"kineshim/failover/postgres"
 	"kineshim/failover/state"
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
+	"kineshim/postgres"
 	pb "kineshim/proto"
 
 	"google.golang.org/grpc"

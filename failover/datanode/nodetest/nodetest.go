@@ -9,10 +9,10 @@ import (
 	"kineshim/failover/datanode"
 	"kineshim/failover/decide"
 	"kineshim/failover/lostwrites"
-	"kineshim/failover/postgres"
 	"kineshim/failover/state"
 	"kineshim/internal/record"
 	"kineshim/internal/record/recordtest"
+	"kineshim/postgres"
 	pb "kineshim/proto"
 )
 

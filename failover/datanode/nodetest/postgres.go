@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"kineshim/failover/datanode"
-	"kineshim/failover/postgres"
-	"kineshim/failover/postgres/pgexec"
-	"kineshim/failover/postgres/pgserver"
+	"kineshim/postgres"
+	"kineshim/postgres/pgexec"
+	"kineshim/postgres/pgserver"
 	"kineshim/testkit/pgtest"
 	"kineshim/testkit/testenv"
 )

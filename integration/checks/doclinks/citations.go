@@ -21,8 +21,8 @@ var (
 
 // citing are the directories whose files may cite pages. Markdown files have links instead.
 var citing = []string{
-	"backup", "cmd", "deploy", "failover", "integration", "internal", "kineshim", "node", "proto", "raftwitness",
-	"restarts", "scripts", "testkit", "volumes", "workloads",
+	"backup", "cmd", "databases", "deploy", "doctor", "enroll", "failover", "integration", "internal", "k3s", "kineshim",
+	"node", "postgres", "proto", "raftwitness", "restarts", "scripts", "status", "testkit", "vip", "volumes", "workloads",
 }
 
 // inventing are the names of directories whose tests cite pages that don't exist.

@@ -33,35 +33,35 @@ func TestDependencies_PointOneWay(t *testing.T) {
 	for pkg, forbidden := range map[string][]string{
 		"cmd/raftwitness": {"github.com/jackc/", "go.etcd.io/etcd/", "google.golang.org/grpc",
 			"github.com/k3s-io/", "github.com/vishvananda/", "github.com/prometheus/", "kineshim/proto",
-			"kineshim/internal/health/monitor/nodemetrics", "kineshim/workloads", "k8s.io/"},
+			"kineshim/status/monitor/nodemetrics", "kineshim/workloads", "k8s.io/"},
 		"backup/...": {"kineshim/failover", "kineshim/raftwitness", "kineshim/node", "kineshim/workloads",
 			"kineshim/volumes"},
 		"workloads/rules": {"kineshim/", "k8s.io/client-go/"},
 		// Only shimctl reads other databases, and volumes.
-		"cmd/kineshim":         {"modernc.org/", "github.com/go-sql-driver/", "kineshim/volumes/"},
-		"raftwitness":          {"kineshim/proto", "kineshim/internal/config"},
-		"failover":             {"go.etcd.io/etcd/", "github.com/k3s-io/", "github.com/hashicorp/raft"},
-		"kineshim":             {"github.com/hashicorp/raft"},
-		"failover/vip":         {"kineshim/"},
-		"failover/apibalancer": {"kineshim/"},
-		"failover/pgproxy":     {"kineshim/failover", "kineshim/internal/config"},
-		"failover/decide": {"context", "log", "log/slog", "net", "kineshim/failover/postgres",
+		"cmd/kineshim":     {"modernc.org/", "github.com/go-sql-driver/", "kineshim/volumes/"},
+		"raftwitness":      {"kineshim/proto", "kineshim/internal/config"},
+		"failover":         {"go.etcd.io/etcd/", "github.com/k3s-io/", "github.com/hashicorp/raft"},
+		"kineshim":         {"github.com/hashicorp/raft"},
+		"vip":              {"kineshim/"},
+		"vip/apibalancer":  {"kineshim/"},
+		"postgres/pgproxy": {"kineshim/failover", "kineshim/internal/config"},
+		"failover/decide": {"context", "log", "log/slog", "net", "kineshim/postgres",
 			"kineshim/proto"},
-		"kineshim/auth":                       {"kineshim/"},
-		"internal/record":                     {"context", "log", "log/slog", "net", "github.com/"},
-		"internal/health/monitor":             {"kineshim/", "github.com/", "google.golang.org/"},
-		"internal/health/monitor/nodemetrics": {"kineshim/proto"},
-		"internal/health":                     {"context", "log", "log/slog", "net", "kineshim/", "github.com/"},
-		"internal/netio/pgwire":               {"kineshim/"},
-		"internal/netio/sharedport":           {"kineshim/"},
-		"internal/pki/tlsfiles":               {"kineshim/", "github.com/", "google.golang.org/"},
-		"internal/pki":                        {"kineshim/", "google.golang.org/"},
-		"internal/process/loglimit":           {"context", "log", "log/slog", "net", "os", "kineshim/", "github.com/"},
-		"internal/cli/abridge":                {"context", "log", "log/slog", "net", "kineshim/", "github.com/"},
-		"internal/timers":                     {"kineshim/", "github.com/", "google.golang.org/"},
-		"internal/netio/rawio":                {"kineshim/", "github.com/", "google.golang.org/"},
-		"internal/netio/accept":               {"kineshim/", "github.com/", "google.golang.org/"},
-		"internal/netio/connlimit":            {"kineshim/", "github.com/", "google.golang.org/"},
+		"kineshim/auth":              {"kineshim/"},
+		"internal/record":            {"context", "log", "log/slog", "net", "github.com/"},
+		"status/monitor":             {"kineshim/", "github.com/", "google.golang.org/"},
+		"status/monitor/nodemetrics": {"kineshim/proto"},
+		"internal/health":            {"context", "log", "log/slog", "net", "kineshim/", "github.com/"},
+		"internal/netio/pgwire":      {"kineshim/"},
+		"internal/netio/sharedport":  {"kineshim/"},
+		"internal/pki/tlsfiles":      {"kineshim/", "github.com/", "google.golang.org/"},
+		"internal/pki":               {"kineshim/", "google.golang.org/"},
+		"internal/process/loglimit":  {"context", "log", "log/slog", "net", "os", "kineshim/", "github.com/"},
+		"internal/cli/abridge":       {"context", "log", "log/slog", "net", "kineshim/", "github.com/"},
+		"internal/timers":            {"kineshim/", "github.com/", "google.golang.org/"},
+		"internal/netio/rawio":       {"kineshim/", "github.com/", "google.golang.org/"},
+		"internal/netio/accept":      {"kineshim/", "github.com/", "google.golang.org/"},
+		"internal/netio/connlimit":   {"kineshim/", "github.com/", "google.golang.org/"},
 	} {
 		deps := dependencies(t, pkg)
 		if len(deps) < 3 {
@@ -86,8 +86,8 @@ func TestFailoverRules_DoNotReadHealthReport(t *testing.T) {
 	if slices.Contains(dependencies(t, "failover/decide"), "kineshim/internal/health") {
 		t.Error("failover/decide links internal/health")
 	}
-	if slices.Contains(dependencies(t, "failover/..."), "kineshim/node/checks") {
-		t.Error("failover links node/checks")
+	if slices.Contains(dependencies(t, "failover/..."), "kineshim/status/checks") {
+		t.Error("failover links status/checks")
 	}
 }
 

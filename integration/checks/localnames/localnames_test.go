@@ -15,15 +15,15 @@ import (
 
 	"kineshim/backup/store/s3store"
 	"kineshim/backup/store/sftpstore"
-	"kineshim/cmd/shimctl/doctor/probe"
+	"kineshim/doctor/probe"
 	"kineshim/internal/config"
 	"kineshim/internal/config/configcheck"
-	"kineshim/internal/health/alarm"
 	"kineshim/internal/netio/dialfailure"
 	"kineshim/internal/netio/hostcache"
 	"kineshim/kineshim/snapshot/etcdlive"
 	"kineshim/kineshim/snapshot/kinedb"
 	"kineshim/raftwitness/join"
+	"kineshim/status/alarm"
 )
 
 func TestMain(m *testing.M) {

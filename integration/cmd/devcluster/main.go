@@ -13,8 +13,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"kineshim/failover/postgres/pgexec"
 	"kineshim/integration/harness/cluster"
+	"kineshim/postgres/pgexec"
 	"kineshim/testkit/program"
 )
 

@@ -12,9 +12,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/prometheus/procfs"
 
-	"kineshim/failover/postgres/pgsession"
 	"kineshim/integration/benchmark"
 	"kineshim/integration/harness/cluster"
+	"kineshim/postgres/pgsession"
 	"kineshim/testkit/wait"
 )
 

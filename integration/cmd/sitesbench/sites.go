@@ -10,7 +10,7 @@ import (
 	"sync"
 
 	"kineshim/integration/harness/cluster"
-	"kineshim/internal/health/statuspage"
+	"kineshim/status/statuspage"
 	"kineshim/testkit/baresite"
 )
 

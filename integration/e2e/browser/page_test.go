@@ -18,8 +18,8 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"kineshim/integration/harness/cluster"
-	"kineshim/node/checks"
-	"kineshim/node/statustext"
+	"kineshim/status/checks"
+	"kineshim/status/statustext"
 	"kineshim/testkit/testenv"
 )
 

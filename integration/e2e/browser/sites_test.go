@@ -8,7 +8,7 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
-	"kineshim/cmd/raftwitness/sites"
+	"kineshim/enroll/sites"
 	"kineshim/integration/harness/cluster"
 	"kineshim/internal/config/reload"
 	"kineshim/testkit/baresite"

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
-	"kineshim/failover/postgres/pgexec"
 	"kineshim/integration/harness/cluster"
 	"kineshim/internal/health"
+	"kineshim/postgres/pgexec"
 )
 
 // In these tests, an operator gives up acknowledged writes, and the server that has them returns.

@@ -5,9 +5,9 @@ import (
 	"path/filepath"
 	"testing"
 
-	"kineshim/failover/postgres"
-	"kineshim/failover/postgres/statedir"
 	"kineshim/integration/harness/cluster"
+	"kineshim/postgres"
+	"kineshim/postgres/statedir"
 	"kineshim/proto"
 )
 

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/failover/postgres"
 	"kineshim/integration/harness/cluster"
 	"kineshim/internal/health"
+	"kineshim/postgres"
 	"kineshim/proto"
 )
 

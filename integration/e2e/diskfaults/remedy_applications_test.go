@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"kineshim/failover/postgres/pgexec"
 	"kineshim/integration/harness/cluster"
+	"kineshim/postgres/pgexec"
 	"kineshim/proto"
 )
 

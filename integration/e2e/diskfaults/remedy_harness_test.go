@@ -11,8 +11,8 @@ import (
 
 	"kineshim/integration/harness/cluster"
 	"kineshim/internal/health"
-	"kineshim/node/checks"
 	"kineshim/proto"
+	"kineshim/status/checks"
 )
 
 // The tests of remedies take their commands from the status and from the manual, and end healthy.

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"kineshim/integration/harness/cluster"
-	"kineshim/node/checks"
 	"kineshim/proto"
+	"kineshim/status/checks"
 )
 
 const (

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"kineshim/failover/postgres"
+	"kineshim/enroll/passwords"
 	"kineshim/integration/harness/cluster"
-	"kineshim/node/passwords"
+	"kineshim/postgres"
 	"kineshim/testkit/wait"
 )
 

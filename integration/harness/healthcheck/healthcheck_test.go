@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
-	"kineshim/internal/health/alarm"
+	"kineshim/status/alarm"
 )
 
 func TestChecker_FindsLastingContradictions(t *testing.T) {

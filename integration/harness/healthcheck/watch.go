@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"kineshim/internal/health"
-	"kineshim/internal/health/alarm"
-	"kineshim/internal/health/statuspage"
+	"kineshim/status/alarm"
+	"kineshim/status/statuspage"
 	"kineshim/testkit/wait"
 )
 

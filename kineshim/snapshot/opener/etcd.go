@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/k3s/k3sconfig"
 	"kineshim/kineshim/snapshot/etcddb"
 	"kineshim/kineshim/snapshot/etcdwal"
 )

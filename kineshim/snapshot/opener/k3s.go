@@ -13,7 +13,7 @@ import (
 	"strings"
 	"syscall"
 
-	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/k3s/k3sconfig"
 )
 
 // k3s is a configuration, with the root of the system that it belongs to.

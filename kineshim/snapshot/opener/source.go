@@ -16,7 +16,7 @@ import (
 	"strings"
 	"syscall"
 
-	"kineshim/internal/k3s/k3sconfig"
+	"kineshim/k3s/k3sconfig"
 	"kineshim/kineshim/snapshot/unpack"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/failover/postgres/pgexec"
+	"kineshim/postgres/pgexec"
 	"kineshim/testkit/testenv"
 )
 

@@ -9,9 +9,9 @@ import (
 	"kineshim/internal/config"
 	"kineshim/internal/config/configcheck"
 	"kineshim/internal/config/settings"
-	"kineshim/internal/k3s/k3sconfig"
-	"kineshim/internal/k3s/k3ssetup"
 	"kineshim/internal/process/service"
+	"kineshim/k3s/k3sconfig"
+	"kineshim/k3s/k3ssetup"
 	"kineshim/raftwitness/join"
 	"kineshim/raftwitness/member"
 )

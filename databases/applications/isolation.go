@@ -1,0 +1,117 @@
+package applications
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"kineshim/internal/disk"
+	"kineshim/internal/health"
+	"kineshim/internal/timers"
+	"kineshim/postgres/pgproxy"
+	"kineshim/postgres/postmaster"
+)
+
+const (
+	// watchEvery is the time between two checks of the other server, and of disks with plenty of space.
+	watchEvery = 500 * time.Millisecond
+	// reportKillFor is how long a kill for memory stays in the status.
+	reportKillFor = 24 * time.Hour
+)
+
+// Machines is what this node knows about both servers.
+type Machines interface {
+	// Disks returns the disks of the servers that respond, by name.
+	Disks() map[string]disk.State
+	// PeerLost tests whether the other server's machine is lost, which may take seconds.
+	PeerLost() bool
+	// PeerCollations returns whether the other server last reported that it serves, and outdated indexes.
+	PeerCollations() (serving, outdated bool)
+}
+
+// isolate keeps applications from hurting each other, until ctx is canceled.
+func (s *Server) isolate(ctx context.Context, relay *pgproxy.Relay) error {
+	var all sync.WaitGroup
+	all.Go(func() { s.space.run(ctx) })
+	all.Go(func() { s.shared.run(ctx) })
+	all.Go(func() { s.closeLostClients(ctx, relay) })
+	all.Go(func() { s.attributeKills(ctx, relay) })
+	all.Wait()
+	return nil
+}
+
+// closeLostClients probes the clients once for each loss of the other server. Addresses wouldn't show
+// which of them ran there: pods have their own, or come through a proxy rule.
+func (s *Server) closeLostClients(ctx context.Context, relay *pgproxy.Relay) {
+	for wasLost := false; timers.Sleep(ctx, timers.Align(watchEvery)); {
+		open, _ := relay.Count()
+		lost := open > 0 && s.Machines.PeerLost()
+		if lost && !wasLost {
+			relay.CloseDead(ctx)
+		}
+		wasLost = lost
+	}
+}
+
+// killedQuery is a kill for memory whose database is known.
+type killedQuery struct {
+	kill     *postmaster.MemoryKill
+	database string
+}
+
+// attributeKills looks up the database of each killed process, while the relay still remembers it.
+func (s *Server) attributeKills(ctx context.Context, relay *pgproxy.Relay) {
+	var last *postmaster.MemoryKill
+	for timers.Sleep(ctx, timers.Align(watchEvery)) {
+		kill := s.Postgres.Process.LastMemoryKill()
+		if kill == last {
+			continue
+		}
+		last = kill
+		if database := relay.DatabaseOf(kill.PID); database != "" {
+			s.killed.Store(&killedQuery{kill, database})
+			s.Log.Warn("out of memory: the killed process ran an application's query", "pid", kill.PID, "database", database)
+		}
+	}
+}
+
+// MemoryCondition returns the result of the check OutOfMemory. s may be nil.
+func (s *Server) MemoryCondition(self string, process *postmaster.Supervisor) health.Condition {
+	kill := process.LastMemoryKill()
+	if kill == nil || time.Since(kill.At) > reportKillFor {
+		return health.Pass(health.OutOfMemory, self)
+	}
+	victim := "a PostgreSQL process"
+	if s != nil {
+		if query := s.killed.Load(); query != nil && query.kill == kill {
+			victim = "a query in database " + query.database
+		}
+	}
+	c := health.Fail(health.OutOfMemory, self, "%s ran out of memory, and the kernel killed %s.", self, victim).
+		Do(fmt.Sprintf("add memory, or fix the query. To see it, on %s: sudo grep -A1 'PID %d' %s",
+			self, kill.PID, process.LogPath()))
+	c.At = kill.At
+	return c
+}
+
+// SpaceCondition returns the result of the check DatabasesReadOnly. s may be nil.
+func (s *Server) SpaceCondition(self string) health.Condition {
+	if s != nil && s.space != nil && s.Gate.Closed() == "" {
+		if c := s.space.failing.Load(); c != nil {
+			return *c
+		}
+	}
+	return health.Pass(health.DatabasesReadOnly, self)
+}
+
+// CheckSpace returns an error while a disk is too full for applications' writes. s may be nil.
+func (s *Server) CheckSpace() error {
+	if s == nil || s.space == nil {
+		return nil
+	}
+	if short := s.space.shortages(0); len(short) > 0 {
+		return fmt.Errorf("disk space is low: %s", short[0])
+	}
+	return nil
+}

@@ -1,0 +1,72 @@
+package applications
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"kineshim/internal/health"
+	"kineshim/postgres/postmaster"
+)
+
+// replacedEvery is the interval of searches for replaced files, which read each process's memory map.
+const replacedEvery = 30 * time.Second
+
+// replacedFiles is the result of one search.
+type replacedFiles struct {
+	at         time.Time
+	postmaster *postmaster.Child
+	names      []string
+	err        error
+	// uninstalled is the path of the server's program if that no longer exists. A restart would fail.
+	uninstalled string
+}
+
+// searchReplaced returns the last result, or a new one if that is due.
+func (p *Packages) searchReplaced() *replacedFiles {
+	child := p.Postgres.Process.Last()
+	last := p.replaced.Load()
+	if last != nil && last.postmaster == child && time.Since(last.at) < replacedEvery {
+		return last
+	}
+
+	found := &replacedFiles{at: time.Now(), postmaster: child}
+	found.names, found.err = p.Postgres.Process.ReplacedFiles()
+
+	program := filepath.Join(p.Postgres.Runner.BinDir(), "postgres")
+	if _, err := os.Stat(program); len(found.names) > 0 && errors.Is(err, fs.ErrNotExist) {
+		found.uninstalled = program
+	}
+
+	p.replaced.Store(found)
+	return found
+}
+
+// RestartCondition returns the result of the check RestartNeeded. It doesn't block.
+func (p *Packages) RestartCondition() health.Condition {
+	replaced := p.replaced.Load()
+	if replaced == nil {
+		return health.Unsure(health.RestartNeeded, p.Node, "")
+	}
+
+	reasons := p.Postgres.Conf.RestartReasons()
+	if len(replaced.names) > 0 {
+		reasons = append(reasons, "load the updated "+strings.Join(replaced.names, ", ")+
+			"; until then, it lacks their fixes, and extensions may fail")
+	}
+
+	// Root without CAP_SYS_PTRACE, as in a container, can never search. An alarm for one of the other
+	// reasons must still end there.
+	cannotSearch := errors.Is(replaced.err, fs.ErrPermission)
+
+	switch {
+	case replaced.uninstalled != "": // PackageMissing has the remedy
+		return health.Unsure(health.RestartNeeded, p.Node, "PostgreSQL is no longer installed.")
+	case len(reasons) > 0, replaced.err == nil, cannotSearch:
+		return health.Restart(p.Node, reasons)
+	}
+	return health.Unsure(health.RestartNeeded, p.Node, "The search for replaced files failed: "+replaced.err.Error())
+}

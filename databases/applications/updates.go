@@ -1,0 +1,71 @@
+package applications
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"kineshim/internal/health"
+	"kineshim/postgres"
+)
+
+// extensionUpdates are those that this server has the packages for.
+type extensionUpdates struct {
+	// available has the form of health.Condition.Updates.
+	available []string
+	// incomplete means that a database couldn't be inspected.
+	incomplete bool
+}
+
+// add adds a database's updates, except for those that the settings would refuse.
+func (u *extensionUpdates) add(database string, has contents) {
+	u.incomplete = u.incomplete || !has.updatesKnown
+
+	for _, entry := range has.updates {
+		list := []string{entry}
+		accepted := postgres.ValidateExtensions(list) == nil && checkSupported(list) == nil
+		if accepted && len(u.available) < health.MaxUpdates {
+			u.available = append(u.available, database+"/"+entry)
+		}
+	}
+}
+
+// UpdateCondition returns the result of the check ExtensionOutdated. It doesn't block.
+func (p *Packages) UpdateCondition(otherServer health.Report) health.Condition {
+	own := p.updates.Load()
+	if own == nil {
+		return health.Unsure(health.ExtensionOutdated, "", "")
+	}
+
+	c := own.compare(otherServer.Get(health.ExtensionOutdated, ""))
+	c.Updates = own.available
+	return c
+}
+
+// compare names only the updates that the other server has too. After any other update, a failover
+// would run the new definitions with the old library.
+func (u *extensionUpdates) compare(other health.Condition) health.Condition {
+	shared := map[string][]string{}
+	for _, update := range u.available {
+		if slices.Contains(other.Updates, update) {
+			database, entry, _ := strings.Cut(update, "/")
+			shared[database] = append(shared[database], entry)
+		}
+	}
+
+	otherHasReported := other.Status == health.OK || len(other.Updates) > 0
+	awaitsOther := len(u.available) > 0 && !otherHasReported
+	if len(shared) == 0 && (u.incomplete || awaitsOther) {
+		return health.Unsure(health.ExtensionOutdated, "", "")
+	}
+
+	c := health.Fail(health.ExtensionOutdated, "",
+		"An extension can be updated. Some applications don't start until it is.")
+	for _, database := range slices.Sorted(maps.Keys(shared)) {
+		entries := shared[database]
+		command := "sudo shimctl database create " + database + " --extension " + strings.Join(entries, ",")
+		c = c.Because("database " + database + ": both servers have " + strings.Join(entries, ", ")).
+			Do("after any pending restart, update it, which keeps the data: " + command)
+	}
+	return c.PassIfEmpty()
+}

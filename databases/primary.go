@@ -1,0 +1,117 @@
+// Package databases serves shimctl database. It stores nothing itself: it edits the section
+// applications of the cluster settings, which package applications then applies.
+//
+// Every call runs on the primary, so concurrent commands on both servers take turns there.
+package databases
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+
+	"kineshim/databases/appdump"
+	"kineshim/databases/applications"
+	"kineshim/internal/config"
+	"kineshim/internal/config/settings"
+	pb "kineshim/proto"
+)
+
+// Primary does the work, and refuses it on any other node. It is safe for concurrent use.
+type Primary struct {
+	pb.UnimplementedDatabasesServer
+	Data     appdump.Databases
+	Settings *settings.Server
+	// File returns the configuration without the cluster settings, and Current with them.
+	File, Current func() config.Node
+	// Server returns nil while the applications' port isn't open.
+	Server func() *applications.Server
+	Log    *slog.Logger
+
+	changing sync.Mutex // keeps Create from adopting what Drop is about to delete
+}
+
+var (
+	errPortClosed = errors.New("the port for applications isn't open")
+	errNoPrimary  = errors.New("no primary is available: see shimctl status, and run this again")
+)
+
+// List implements Databases.
+func (p *Primary) List(ctx context.Context, _ *pb.ListDatabasesRequest) (*pb.ListDatabasesResponse, error) {
+	if !p.Data.IsPrimary() {
+		return nil, errNoPrimary
+	}
+	existing, err := p.Data.Postgres.ApplicationDatabases(ctx)
+	if err != nil {
+		return nil, err
+	}
+	r := new(pb.ListDatabasesResponse)
+	for _, d := range existing {
+		r.Databases = append(r.Databases,
+			&pb.DatabaseInfo{Name: d.Name, User: d.Owner, Exists: true, SizeBytes: d.Bytes, Connections: d.Sessions})
+	}
+	for _, entry := range p.Data.Applications() {
+		d := r.Find(entry.Name)
+		if d == nil {
+			d = &pb.DatabaseInfo{Name: entry.Name, User: entry.User}
+			r.Databases = append(r.Databases, d)
+		}
+		d.Configured = true
+		d.ConnectionLimit = int32(entry.Connections)
+	}
+	slices.SortFunc(r.Databases, func(a, b *pb.DatabaseInfo) int { return cmp.Compare(a.Name, b.Name) })
+	return r, nil
+}
+
+// find returns nil if there is neither such a database nor an entry.
+func (p *Primary) find(ctx context.Context, name string) (*pb.DatabaseInfo, error) {
+	all, err := p.List(ctx, nil)
+	return all.Find(name), err
+}
+
+// Drop implements Databases. The entry goes first, or the database would be created again.
+func (p *Primary) Drop(ctx context.Context, r *pb.DatabaseRequest) (*pb.DatabaseNotes, error) {
+	p.changing.Lock()
+	defer p.changing.Unlock()
+	d, err := p.find(ctx, r.Name)
+	switch {
+	case err != nil:
+		return nil, err
+	case d == nil:
+		return nil, fmt.Errorf("there is no database %q: see shimctl database list", r.Name)
+	case p.Data.Upgrading():
+		return nil, errors.New("nothing was changed: finish or cancel the PostgreSQL upgrade first")
+	}
+	p.Log.Warn("dropping a database", "database", r.Name, "operator", r.Operator)
+	notes, members, err := p.edit(ctx, func(s *section) error {
+		s.Databases = slices.DeleteFunc(s.Databases, named(r.Name))
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	notes = append(notes, members...)
+
+	remaining := p.Data.Applications()
+	if slices.ContainsFunc(remaining, named(r.Name)) {
+		return nil, errors.New("the data is kept, because the removal of the entry isn't in effect: see shimctl status")
+	}
+	err = p.Data.Postgres.DropApplication(ctx, d.Name, d.User, slices.ContainsFunc(remaining, ownedBy(d.User)))
+	if err != nil {
+		return nil, fmt.Errorf("the entry is removed, but the data may still exist: %w. Run this again later", err)
+	}
+	return &pb.DatabaseNotes{Notes: notes}, nil
+}
+
+func named(name string) func(config.Application) bool {
+	return func(a config.Application) bool { return a.Name == name }
+}
+
+func ownedBy(user string) func(config.Application) bool {
+	return func(a config.Application) bool { return userOf(a) == user }
+}
+
+func userOf(a config.Application) string { return cmp.Or(a.User, a.Name) }

@@ -1,0 +1,73 @@
+package doctor
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"testing"
+	"testing/synctest"
+
+	"kineshim/doctor/doctortest"
+	"kineshim/internal/health"
+)
+
+// changingSystemd gives kineshim's unit one state after the other, and keeps the last. "" is an error.
+type changingSystemd struct{ states []string }
+
+func (s *changingSystemd) Show(_ context.Context, name string) (map[string]string, error) {
+	if name != ourUnit {
+		return nil, nil
+	}
+	u := installedUnit()
+	u["UnitFileState"] = s.states[0]
+	if len(s.states) > 1 {
+		s.states = s.states[1:]
+	}
+	if u["UnitFileState"] == "" {
+		return nil, errors.New("no answer")
+	}
+	return u, nil
+}
+
+func TestFeed_SubmitsOnlyWhatIsConfirmed(t *testing.T) {
+	for name, c := range map[string]struct {
+		states []string
+		want   []health.Status
+	}{
+		"healthy":     {[]string{"enabled"}, []health.Status{health.OK}},
+		"generated":   {[]string{"generated"}, []health.Status{health.OK}},
+		"one failure": {[]string{"disabled", "enabled"}, []health.Status{health.OK}},
+		"fixed":       {[]string{"disabled", "disabled", "enabled"}, []health.Status{health.Failing, health.OK}},
+		"never fixed": {[]string{"disabled"}, []health.Status{health.Failing}},
+		"no answer":   {[]string{""}, []health.Status{health.Unknown}},
+	} {
+		n := newNode(t)
+		synctest.Test(t, func(t *testing.T) {
+			p := fakeProbes(n)
+			p.Systemd = &changingSystemd{c.states}
+			got := map[health.Code][]health.Status{}
+			err := Feed(t.Context(), n.path, p, func(_ context.Context, _ string, all health.Report) error {
+				for _, one := range all {
+					got[one.Code] = slices.Compact(append(got[one.Code], one.Status))
+				}
+				return nil
+			})
+			for _, check := range health.Checks {
+				want := []health.Status{health.OK}
+				if check.Code == health.UnitDisabled {
+					want = c.want
+				}
+				if check.Unit == health.ChecksUnit && (err != nil || !slices.Equal(got[check.Code], want)) {
+					t.Errorf("%s: %s was %v, want %v (%v)", name, check.Code, got[check.Code], want, err)
+				}
+			}
+		})
+	}
+}
+
+func TestCheckOtherSwitch_LeavesItAloneDuringAFailover(t *testing.T) {
+	n := newNode(t, "workloads: {fence: {b: {command: [/bin/false]}}}")
+	n.status = runningStatus()
+	n.status.Nodes[1].Reachable = false
+	doctortest.Expect(t, n.checkOtherSwitch(t.Context(), fakeProbes(n)), "warn isn't read")
+}

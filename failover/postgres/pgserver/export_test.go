@@ -1,8 +1,0 @@
-package pgserver
-
-import (
-	"kineshim/failover/postgres"
-)
-
-// ForgetSettingsError makes the next Start try PostgreSQL again.
-func (s *Server) ForgetSettingsError() { s.settingsError = postgres.CachedError{} }

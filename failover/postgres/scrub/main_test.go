@@ -1,9 +1,0 @@
-package scrub_test
-
-import (
-	"testing"
-
-	"kineshim/failover/postgres/pgfixture"
-)
-
-func TestMain(m *testing.M) { pgfixture.Main(m) }

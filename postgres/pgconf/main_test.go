@@ -1,0 +1,9 @@
+package pgconf_test
+
+import (
+	"testing"
+
+	"kineshim/postgres/pgfixture"
+)
+
+func TestMain(m *testing.M) { pgfixture.Main(m) }

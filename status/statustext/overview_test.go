@@ -1,0 +1,76 @@
+package statustext_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	pb "kineshim/proto"
+	"kineshim/status/checks"
+	"kineshim/status/statustext"
+)
+
+const address = "192.0.2.50"
+
+// armedStatus is that of the primary a, which holds the virtual address.
+func armedStatus() *pb.StatusResponse {
+	server := func(name, role string) *pb.NodeStatus {
+		return &pb.NodeStatus{Name: name, Self: name == "a", Reachable: true, InSync: true, State: &pb.NodeState{
+			Role: role, Vips: []*pb.VipState{{Address: address, Held: name == "a"}},
+			Integrity: &pb.Integrity{VerifiedUnixMilli: time.Now().UnixMilli()},
+		}}
+	}
+	return &pb.StatusResponse{Node: "a", Primary: "a", Serving: true, Armed: true, InSync: []string{"a", "b"},
+		Nodes: []*pb.NodeStatus{
+			server("a", "primary"), server("b", "standby"), {Name: "w", Role: pb.WitnessRole, Reachable: true},
+		}}
+}
+
+func TestOverview_HeadlineNamesAddressWithoutHolder(t *testing.T) {
+	for name, c := range map[string]struct {
+		onPrimary []*pb.VipState
+		named     int
+	}{
+		"held":                  {[]*pb.VipState{{Address: address, Held: true}}, 0},
+		"held, with a conflict": {[]*pb.VipState{{Address: address, Held: true, Problem: "conflict"}}, 0},
+		"moving":                {[]*pb.VipState{{Address: address}}, 0},
+		"moved by a hook":       {[]*pb.VipState{{Address: address, HookOnly: true, Problem: "no hook"}}, 0},
+		"no interface":          {[]*pb.VipState{{Address: address, Problem: "no interface"}}, 1},
+		"not configured":        {nil, 1},
+	} {
+		for _, armed := range []bool{true, false} {
+			st := armedStatus()
+			st.Armed, st.Nodes[0].State.Vips = armed, c.onPrimary
+
+			report := checks.Report(st)
+			for _, headline := range []string{report.Headline(), statustext.Overview(st, report).Headline} {
+				if strings.Count(strings.ToLower(headline), "the virtual address ") != c.named {
+					t.Errorf("%s: the headline is %q, want the address %d times", name, headline, c.named)
+				}
+			}
+		}
+	}
+}
+
+func TestOverview_StandbyWithoutAddressStillTakesOver(t *testing.T) {
+	for name, c := range map[string]struct {
+		need      string
+		notArmed  []string
+		takesOver bool
+	}{
+		"only the address": {pb.NeedVIP, []string{"a problem"}, true},
+		"also paused":      {pb.NeedVIP, []string{"paused", "a problem"}, false},
+		"another need":     {"witness_link", []string{"a problem"}, false},
+	} {
+		st := armedStatus()
+		st.Armed, st.NotArmed = false, c.notArmed
+		st.Nodes[1].State.TakeoverProblems = []*pb.TakeoverProblem{{Need: c.need, Why: "a problem"}}
+
+		report := checks.Report(st)
+		for _, text := range []string{report.Headline(), statustext.Overview(st, report).IfLost[0].Text} {
+			if strings.Contains(text, "b takes over") != c.takesOver {
+				t.Errorf("%s: %q, want a takeover: %v", name, text, c.takesOver)
+			}
+		}
+	}
+}
