@@ -1,7 +1,7 @@
-// Package enrol creates clusters and makes machines their data nodes, either with tokens or with
+// Package enroll creates clusters and makes machines their data nodes, either with tokens or with
 // files that an operator copies to the other machines. It writes and reads a data node's files:
 // identity, certificates, secrets and configuration.
-package enrol
+package enroll
 
 import (
 	"time"

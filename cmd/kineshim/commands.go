@@ -220,7 +220,7 @@ func (o *options) operatorCommand() *cobra.Command {
 			}
 			o.Operator = args[0]
 			return cmp.Or(refuseArguments(args[1:]),
-				o.checkValidFor(enrol.DefaultOperatorValidFor, enrol.MaxOperatorValidFor))
+				o.checkValidFor(enroll.DefaultOperatorValidFor, enroll.MaxOperatorValidFor))
 		},
 		RunE: o.action(func(cmd *cobra.Command) error {
 			return service.ExplainRoot(o.CreateOperator(cmd.Context(), cmd.OutOrStdout()), cmd.CommandPath())

@@ -135,7 +135,7 @@ func serveJoins(t *testing.T, a machine, id member.Identity) {
 		p, ok := id.PeerByName(name)
 		return p.ServerID, ok
 	}
-	h, err := enrol.NewHost(t.Context(), a.config, a.load(t), current, log)
+	h, err := enroll.NewHost(t.Context(), a.config, a.load(t), current, log)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -159,7 +159,7 @@ func TestInitAndJoin_WithTokens(t *testing.T) {
 	waitErr := make(chan error, 1)
 	log := slog.New(slog.DiscardHandler)
 	go func() {
-		waitErr <- enrol.WaitForMembers(t.Context(), a.config, a.load(t), service.NewNotifier(log), log)
+		waitErr <- enroll.WaitForMembers(t.Context(), a.config, a.load(t), service.NewNotifier(log), log)
 	}()
 	joined := make(chan string, 1)
 	go func() {
@@ -206,7 +206,7 @@ func checkJoined(t *testing.T, a, b machine, ida member.Identity) {
 	if got := cfg.ClientListen[0]; got != b.address+":2379" {
 		t.Errorf("b serves clients at %s, which is the first node's setting", got)
 	}
-	if enrolled, err := enrol.CompleteMembers(&cfg); err != nil || !enrolled || cfg.Other() != "a" ||
+	if enrolled, err := enroll.CompleteMembers(&cfg); err != nil || !enrolled || cfg.Other() != "a" ||
 		cfg.WitnessName() != "w" || cfg.Members["a"].Postgres != a.address+":5433" {
 		t.Errorf("members: %+v, %v", cfg.Members, err)
 	}
@@ -260,7 +260,7 @@ func TestJoin_ResumesAfterInterruption(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	waitErr := make(chan error, 1)
 	log := slog.New(slog.DiscardHandler)
-	go func() { waitErr <- enrol.WaitForMembers(ctx, a.config, a.load(t), service.NewNotifier(log), log) }()
+	go func() { waitErr <- enroll.WaitForMembers(ctx, a.config, a.load(t), service.NewNotifier(log), log) }()
 	for range 2 { // a joiner that is interrupted and retries, also while the founder restarts
 		if code, out := typedUntil(t, "until the witness has joined too", shown["kineshim"],
 			b.flags("join")...); code != 1 || !strings.Contains(out, "Run the same command again") {

@@ -39,7 +39,7 @@ func newK3sSystem(t *testing.T, files map[string]string) k3sSystem {
 func (s k3sSystem) run(t *testing.T, stdin string, wantCode int, want string, args ...string) string {
 	t.Helper()
 	var out bytes.Buffer
-	o := options{enrol.Options{SystemRoot: string(s)}}
+	o := options{enroll.Options{SystemRoot: string(s)}}
 	code := cli.Run(t.Context(), o.rootCommand(), args, strings.NewReader(stdin), &out, &out)
 	if code != wantCode || !strings.Contains(out.String(), want) {
 		t.Errorf("%v: exit %d, want %d and %q in:\n%s", args, code, wantCode, want, &out)

@@ -40,7 +40,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 }
 
 // options are the command line's flags and arguments.
-type options struct{ enrol.Options }
+type options struct{ enroll.Options }
 
 // configured loads the configuration, applies the flags, and calls f with it and its misread
 // values.
@@ -68,7 +68,7 @@ func (o *options) serve(cmd *cobra.Command) error {
 				return err
 			}
 		}
-		if err := enrol.CheckClientAccess(o.Config, cfg); err != nil {
+		if err := enroll.CheckClientAccess(o.Config, cfg); err != nil {
 			return err
 		}
 
@@ -76,7 +76,7 @@ func (o *options) serve(cmd *cobra.Command) error {
 		output := journald.NewQueue(cmd.ErrOrStderr())
 		defer output.Flush()
 		log := cfg.Log.AdjustableLogger(output, &file.LogLevel)
-		append(misread, enrol.ValidateQuickly(cfg)...).Log(o.Config, log)
+		append(misread, enroll.ValidateQuickly(cfg)...).Log(o.Config, log)
 		return daemon.Serve(cmd.Context(), file, log)
 	})
 }

@@ -231,7 +231,7 @@ func TestInitAndJoin_WithFiles(t *testing.T) {
 	}
 	if cfg := c.load(t); cfg.Name != "b" || cfg.DataDir != c.dataDir || cfg.MaxWait != 3*time.Second {
 		t.Errorf("the configuration that was written: %+v", cfg)
-	} else if enrolled, err := enrol.CompleteMembers(&cfg); err != nil || !enrolled ||
+	} else if enrolled, err := enroll.CompleteMembers(&cfg); err != nil || !enrolled ||
 		cfg.Members["a"].Postgres != "127.0.0.1:3" {
 		t.Errorf("its members: %+v, %v", cfg.Members, err)
 	}

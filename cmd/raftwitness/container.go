@@ -21,11 +21,11 @@ configuration. Then it runs the witness. Later starts need neither the token nor
 issued it. The token of another cluster adds that cluster.
 
 Environment:
-  ` + enrol.TokenEnv + `       the witness's join token
-  ` + enrol.AdvertiseEnv + `   ADDRESS[:PORT] at which the servers reach port 2384; required for joining
-  ` + enrol.NameEnv + `        the witness's name, for a new configuration (default "witness")
+  ` + witnessenroll.TokenEnv + `       the witness's join token
+  ` + witnessenroll.AdvertiseEnv + `   ADDRESS[:PORT] at which the servers reach port 2384; required for joining
+  ` + witnessenroll.NameEnv + `        the witness's name, for a new configuration (default "witness")
   ` + configEnv + `   the default of --config, for all commands`
-	cmd.Example = "  " + enrol.TokenEnv + "=TOKEN " + enrol.AdvertiseEnv + "=192.168.1.12 raftwitness run"
+	cmd.Example = "  " + witnessenroll.TokenEnv + "=TOKEN " + witnessenroll.AdvertiseEnv + "=192.168.1.12 raftwitness run"
 	cmd.Flags().StringVar(&o.DataDir, "data-dir", config.DefaultWitnessDir, "the witness's data `directory`")
 	return cmd
 }
@@ -39,7 +39,7 @@ func (o *options) runContainer(cmd *cobra.Command) error {
 	ctx := cmd.Context()
 	if c.Joined {
 		if joined, err := o.serveWhileJoining(cmd, c); err != nil || !joined || ctx.Err() != nil {
-			return enrol.ExplainVolume(err, o.DataDir)
+			return witnessenroll.ExplainVolume(err, o.DataDir)
 		}
 	} else if _, err := c.Join(ctx, cmd.OutOrStdout()); ctx.Err() != nil {
 		fmt.Fprintln(cmd.OutOrStdout(), "Stopped while joining. The next start resumes.")
@@ -47,12 +47,12 @@ func (o *options) runContainer(cmd *cobra.Command) error {
 	} else if err != nil {
 		return err
 	}
-	return enrol.ExplainVolume(o.serve(cmd), o.DataDir)
+	return witnessenroll.ExplainVolume(o.serve(cmd), o.DataDir)
 }
 
 // serveWhileJoining votes in the existing clusters, so that a bad token or an unreachable server
 // can't cost them their witness. It returns early if a cluster was added, which needs a restart.
-func (o *options) serveWhileJoining(cmd *cobra.Command, c *enrol.Container) (joined bool, err error) {
+func (o *options) serveWhileJoining(cmd *cobra.Command, c *witnessenroll.Container) (joined bool, err error) {
 	ctx, cancel := context.WithCancel(cmd.Context())
 	result := make(chan bool)
 	go func() {

@@ -26,8 +26,8 @@ func TestRun_ExplainsEnvironment(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			volume := t.TempDir()
 			t.Setenv(configEnv, filepath.Join(volume, "raftwitness.yaml"))
-			t.Setenv(enrol.TokenEnv, c.token)
-			t.Setenv(enrol.AdvertiseEnv, "")
+			t.Setenv(witnessenroll.TokenEnv, c.token)
+			t.Setenv(witnessenroll.AdvertiseEnv, "")
 			var out bytes.Buffer
 			code := run(t.Context(), []string{"run", "--data-dir", volume}, strings.NewReader(""), &out, &out)
 			if code != 1 || !strings.Contains(out.String(), c.want) {

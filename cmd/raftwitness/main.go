@@ -42,7 +42,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 
 // options is the command line.
 type options struct {
-	enrol.Options
+	witnessenroll.Options
 	// onlySite limits the status to one cluster.
 	onlySite string
 }
@@ -73,7 +73,7 @@ func (o *options) serveUntil(ctx context.Context, cmd *cobra.Command) error {
 	output := journald.NewQueue(cmd.ErrOrStderr())
 	defer output.Flush()
 	log := cfg.Log.AdjustableLogger(output, &file.LogLevel)
-	slices.Concat(misread, configcheck.Witness(cfg, secretcheck.Files), enrol.CheckMembers(cfg)).Log(o.Config, log)
+	slices.Concat(misread, configcheck.Witness(cfg, secretcheck.Files), witnessenroll.CheckMembers(cfg)).Log(o.Config, log)
 	return daemon.Serve(ctx, file, log)
 }
 
@@ -82,7 +82,7 @@ func (o *options) loadAndValidate(ctx context.Context) (config.Witness, configch
 	if err != nil {
 		return cfg, nil, err
 	}
-	return cfg, append(misread, enrol.Validate(ctx, cfg)...), nil
+	return cfg, append(misread, witnessenroll.Validate(ctx, cfg)...), nil
 }
 
 // loadForReload only warns of unknown members. An entry for a site that has left must not block a
@@ -93,7 +93,7 @@ func (o *options) loadForReload(ctx context.Context) (config.Witness, configchec
 		return cfg, nil, err
 	}
 
-	unknown := enrol.CheckMembers(cfg)
+	unknown := witnessenroll.CheckMembers(cfg)
 	unknown.Tolerate(configcheck.Any)
 	return cfg, append(all, unknown...), nil
 }
@@ -108,7 +108,7 @@ func (o *options) check(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	all = append(all, enrol.CheckMembers(cfg)...)
+	all = append(all, witnessenroll.CheckMembers(cfg)...)
 	if at, err := net.ResolveTCPAddr("tcp", cfg.Listen); err == nil && at.IP.IsLoopback() {
 		all.Warn("listen", "%s is %s here, where no other machine can connect", cfg.Listen, at.IP)
 	}

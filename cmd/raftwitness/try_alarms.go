@@ -58,7 +58,7 @@ func tryAlarms(ctx context.Context, path string, cfg config.Witness, stdout, std
 
 // applyServiceSandbox makes the test fail wherever the service's alarms would.
 func applyServiceSandbox(ctx context.Context, a config.Alarms) error {
-	s, err := service.SandboxOf(ctx, enrol.UnitName)
+	s, err := service.SandboxOf(ctx, witnessenroll.UnitName)
 	if err == nil {
 		err = hiddenFiles(s, a)
 	}

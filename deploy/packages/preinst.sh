@@ -17,7 +17,7 @@ in_utf8() {
 }
 
 # open_data_dir reads a configuration, and prints its data_dir if some clients need no certificate
-# although accept_plain_text isn't set. That is the test of enrol.CheckClientAccess, but the new
+# although accept_plain_text isn't set. That is the test of enroll.CheckClientAccess, but the new
 # program isn't there yet. Aliases and merge keys aren't resolved, and can only cause a refusal.
 open_data_dir() {
 	LC_ALL=C tr '\r' '\n' | LC_ALL=C awk '

@@ -1,5 +1,5 @@
-// Package enrol makes a machine the witness of a cluster.
-package enrol
+// Package witnessenroll makes a machine the witness of a cluster.
+package witnessenroll
 
 import (
 	"cmp"

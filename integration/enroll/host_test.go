@@ -1,6 +1,6 @@
-// Package enrol runs init and join on hosts in namespaces, and follows the commands that they print:
+// Package enroll runs init and join on hosts in namespaces, and follows the commands that they print:
 // behind Debian's ufw and firewalld, on a cloned server, with two versions of PostgreSQL, and over ssh.
-package enrol
+package enroll
 
 import (
 	"fmt"

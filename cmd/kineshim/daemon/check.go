@@ -14,20 +14,20 @@ import (
 // Check validates the configuration together with the node's enrolment, if it has one. The error is
 // for a configuration that doesn't fit the enrolment.
 func Check(ctx context.Context, path string, cfg config.Node) (configcheck.Problems, error) {
-	if _, err := enrol.CompleteMembers(&cfg); err != nil {
+	if _, err := enroll.CompleteMembers(&cfg); err != nil {
 		return nil, err
 	}
 	id, err := member.LoadIdentity(cfg.DataDir)
 	if err == nil {
-		err = enrol.CheckIdentity(cfg, id)
+		err = enroll.CheckIdentity(cfg, id)
 	}
 	if err != nil && !errors.Is(err, member.ErrNotEnrolled) {
 		return nil, err
 	}
-	if err := enrol.CheckClientAccess(path, cfg); err != nil {
+	if err := enroll.CheckClientAccess(path, cfg); err != nil {
 		return nil, err
 	}
-	all := enrol.Validate(ctx, cfg)
+	all := enroll.Validate(ctx, cfg)
 	if stored, err := settings.Read(cfg.DataDir); err == nil {
 		_, unfit := stored.Override(cfg)
 		for _, w := range unfit.Warnings() {

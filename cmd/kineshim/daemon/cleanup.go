@@ -23,7 +23,7 @@ const cleanUpTimeout = 15 * time.Second
 // CleanUp stops the PostgreSQL and removes the virtual addresses that a killed kineshim with this
 // configuration has left behind. It refuses to run while kineshim uses the data directory.
 func CleanUp(ctx context.Context, cfg config.Node, log *slog.Logger, stdout io.Writer) error {
-	if enrolled, err := enrol.CompleteMembers(&cfg); err != nil || !enrolled && len(cfg.Members) == 0 {
+	if enrolled, err := enroll.CompleteMembers(&cfg); err != nil || !enrolled && len(cfg.Members) == 0 {
 		return err // nil if the node has never run
 	}
 	ctx, cancel := context.WithTimeout(ctx, cleanUpTimeout)
@@ -39,7 +39,7 @@ func CleanUp(ctx context.Context, cfg config.Node, log *slog.Logger, stdout io.W
 func cleanUpPostgres(ctx context.Context, cfg config.Node, log *slog.Logger,
 	stdout io.Writer) (done func(context.Context) error, err error) {
 	nothing := func(context.Context) error { return nil }
-	pc, err := enrol.PostgresConfig(cfg, postgres.NewSecrets(), log) // it never connects, so the passwords don't matter
+	pc, err := enroll.PostgresConfig(cfg, postgres.NewSecrets(), log) // it never connects, so the passwords don't matter
 	if err != nil {
 		return nothing, err
 	}

@@ -48,7 +48,7 @@ func (n *node) listenForPeer() error {
 
 func (n *node) listenForControl() error {
 	const key = "control_socket"
-	ln, err := enrol.ListenControl(n.cfg.ControlSocket)
+	ln, err := enroll.ListenControl(n.cfg.ControlSocket)
 	if err != nil {
 		return fmt.Errorf("%s: %w", key, err)
 	}

@@ -35,7 +35,7 @@ func (n *node) resumeJoins(ctx context.Context) error {
 	if f.Cluster != n.id.ClusterID || f.Expired(time.Now().Add(-resumeJoinsFor)) {
 		return store.Remove()
 	}
-	h, err := enrol.NewHost(ctx, n.cfgPath, n.cfg, n.members.ServerID, n.log)
+	h, err := enroll.NewHost(ctx, n.cfgPath, n.cfg, n.members.ServerID, n.log)
 	if err != nil {
 		return err
 	}
@@ -48,7 +48,7 @@ func (n *node) startReplacements(ctx context.Context) (stop func() error, err er
 	n.enroller = replacement.New(ctx, replacement.Config{
 		Node: n.cfg, Identity: n.id, Agent: n.agent.Node, Voter: n.raft, Renewer: n.renewer,
 		SharedSettings: n.sharedSettings, Hosts: n.hosts, PeerLimit: n.limits.Peers, Log: n.log,
-		PostgresBuild: func() join.Build { return enrol.PostgresBuild(ctx, n.pg, n.pg.Runner.BinDir()) },
+		PostgresBuild: func() join.Build { return enroll.PostgresBuild(ctx, n.pg, n.pg.Runner.BinDir()) },
 	}, n.listener)
 	return n.group.Worker(n.enroller.FollowWitness)(ctx)
 }

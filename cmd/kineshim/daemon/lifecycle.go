@@ -125,7 +125,7 @@ func (n *node) shutDown(ctx context.Context) error {
 	n.systemd.Stopping(stopTimeout)
 	leave, cancel := context.WithTimeout(context.WithoutCancel(ctx), control.LeaveTimeout)
 	defer cancel()
-	n.agent.Leave(leave, service.WhyStopping(leave, n.cfg.Name, enrol.UnitName))
+	n.agent.Leave(leave, service.WhyStopping(leave, n.cfg.Name, enroll.UnitName))
 	n.servers.retire()
 	return nil
 }

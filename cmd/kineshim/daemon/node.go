@@ -95,7 +95,7 @@ func serveOnce(ctx context.Context, file *File, systemd *service.Notifier, log *
 	self := record.Member{Name: cfg.Name, Role: record.Data}
 	id, err := member.LoadIdentity(cfg.DataDir)
 	if errors.Is(err, member.ErrNotEnrolled) {
-		switch waitErr := enrol.WaitForMembers(ctx, path, cfg, systemd, log); {
+		switch waitErr := enroll.WaitForMembers(ctx, path, cfg, systemd, log); {
 		case errors.Is(waitErr, join.ErrNoBootstrap) && member.HasRaftLog(cfg.DataDir):
 			return incarnation.Damaged(err, self)
 		case errors.Is(waitErr, join.ErrNoBootstrap):
@@ -152,7 +152,7 @@ func newNode(ctx context.Context, file *File, id member.Identity,
 	if n.certs, err = certs.Load(cfg, id, log); err != nil {
 		return nil, err
 	}
-	if n.pc, err = enrol.PostgresConfig(cfg, secrets, log); err != nil {
+	if n.pc, err = enroll.PostgresConfig(cfg, secrets, log); err != nil {
 		return nil, err
 	}
 	n.pc.Hosts = n.hosts

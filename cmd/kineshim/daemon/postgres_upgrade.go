@@ -11,7 +11,7 @@ import (
 // see datanode.Copies. Major version 0 is for removing leftovers.
 func (n *node) newPostgresSuccessor(major int) (*pgupgrade.Successor, error) {
 	c := pgupgrade.Config{Node: n.pc, Adopter: n.pg}
-	now := enrol.LocalPostgres(n.config.Current(), n.pc.Secrets, n.log)
+	now := enroll.LocalPostgres(n.config.Current(), n.pc.Secrets, n.log)
 	c.Node.Settings, c.Node.Applications = now.Settings, now.Applications
 	c.Node.Secrets = n.pg.Secrets()
 	c.Node.TLS = n.certs.PostgresClient()

@@ -40,7 +40,7 @@ func completed(cfg config.Node, id member.Identity) (config.Node, error) {
 	if err := join.CompleteMembers(&cfg, id); err != nil {
 		return cfg, err
 	}
-	return cfg, enrol.CheckIdentity(cfg, id)
+	return cfg, enroll.CheckIdentity(cfg, id)
 }
 
 // openConfig combines the file with the stored cluster settings. startVoter completes n.settings.
@@ -77,10 +77,10 @@ func (n *node) loadFile(ctx context.Context) (cfg config.Node, warnings []string
 	if err != nil {
 		return cfg, nil, err
 	}
-	if err := enrol.CheckClientAccess(n.file.Path, cfg); err != nil {
+	if err := enroll.CheckClientAccess(n.file.Path, cfg); err != nil {
 		return cfg, nil, err
 	}
-	all = append(all, enrol.Validate(ctx, cfg)...)
+	all = append(all, enroll.Validate(ctx, cfg)...)
 	running := n.config.File()
 	all.TolerateUnchanged(append(running.Listeners(), running.MemberListeners()...),
 		append(cfg.Listeners(), cfg.MemberListeners()...))
@@ -222,7 +222,7 @@ func (n *node) needNoRestart(ctx context.Context, keys []string) []string {
 func (n *node) reloadPostgres(ctx context.Context, cfg config.Node) error {
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
-	c := enrol.LocalPostgres(cfg, n.pc.Secrets, n.log)
+	c := enroll.LocalPostgres(cfg, n.pc.Secrets, n.log)
 	return inProgressIfLate(ctx, n.pg.Reconfigure(ctx, c.Settings, c.Applications))
 }
 
@@ -241,7 +241,7 @@ func (n *node) sharedSettings() (string, error) {
 		return "", err
 	}
 	shared, err = n.settings.Store.Snapshot().OverrideShared(shared, n.config.File())
-	return shared + enrol.DescribeNeeds(n.config.Current().Applications.Databases), err
+	return shared + enroll.DescribeNeeds(n.config.Current().Applications.Databases), err
 }
 
 // primaryVersion is settings.Server.Primary.
@@ -270,8 +270,8 @@ func (n *node) checkSettings(ctx context.Context, proposed settings.Snapshot, ch
 		accepted = cfg.Applications.Databases
 	}
 	var errs []error
-	for _, p := range slices.Concat(enrol.ValidateQuickly(cfg), configcheck.NodeListeners(ctx, cfg, configcheck.TryListen),
-		n.checkChange(ctx, cfg), enrol.CheckPackages(ctx, cfg, accepted), n.checkAddedExtensions(ctx, cfg, accepted)) {
+	for _, p := range slices.Concat(enroll.ValidateQuickly(cfg), configcheck.NodeListeners(ctx, cfg, configcheck.TryListen),
+		n.checkChange(ctx, cfg), enroll.CheckPackages(ctx, cfg, accepted), n.checkAddedExtensions(ctx, cfg, accepted)) {
 		// A node starts with an unusable secret, but there is no reason to store one.
 		refused := !p.Warning || strings.HasSuffix(p.Key, "_file")
 		if section, _, _ := strings.Cut(p.Key, "."); refused && slices.Contains(changed, section) &&

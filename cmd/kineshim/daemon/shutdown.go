@@ -56,7 +56,7 @@ func (n *node) stayDown(ctx context.Context, failure error) error {
 	}
 	n.log.Warn("the node has stopped", "state", n.shutdown.Describe())
 	n.systemd.Status(n.shutdown.Describe())
-	ln, err := enrol.ListenControl(n.cfg.ControlSocket)
+	ln, err := enroll.ListenControl(n.cfg.ControlSocket)
 	if err != nil {
 		n.log.Error("shimctl can't reach this node until it starts again", "error", err)
 	} else {
