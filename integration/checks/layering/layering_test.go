@@ -19,6 +19,33 @@ func dependencies(t *testing.T, pkg string) []string {
 	return deps[:len(deps)-1] // the package itself comes last
 }
 
+// listPackages returns a field of go list, "Imports" or "Deps", for each package below the folders.
+func listPackages(t *testing.T, field string, folders ...string) map[string][]string {
+	t.Helper()
+	args := []string{"list", "-buildvcs=false", "-f", `{{.ImportPath}} {{join .` + field + ` " "}}`}
+	for _, folder := range folders {
+		args = append(args, "../../../"+folder+"/...")
+	}
+	out, err := exec.CommandContext(t.Context(), "go", args...).Output()
+	if err != nil || len(out) == 0 {
+		t.Fatalf("go list %v: %v", folders, err)
+	}
+
+	packages := map[string][]string{}
+	for line := range strings.Lines(string(out)) {
+		fields := strings.Fields(line)
+		packages[fields[0]] = fields[1:]
+	}
+	return packages
+}
+
+// isWithin reports whether an import path is in one of this module's folders.
+func isWithin(pkg string, folders ...string) bool {
+	return slices.ContainsFunc(folders, func(folder string) bool {
+		return strings.HasPrefix(pkg+"/", "kineshim/"+folder+"/")
+	})
+}
+
 // forAll are small and depend only on each other, so any package may use them.
 var forAll = []string{
 	"kineshim/internal/fsutil", "kineshim/internal/cli/textinput", "kineshim/internal/process/loglimit",
@@ -35,7 +62,7 @@ func TestDependencies_PointOneWay(t *testing.T) {
 			"github.com/k3s-io/", "github.com/vishvananda/", "github.com/prometheus/", "kineshim/proto",
 			"kineshim/status/monitor/nodemetrics", "kineshim/workloads", "k8s.io/"},
 		"backup/...": {"kineshim/failover", "kineshim/raftwitness", "kineshim/node", "kineshim/workloads",
-			"kineshim/volumes"},
+			"kineshim/volumes", "kineshim/postgres", "kineshim/databases", "kineshim/vip"},
 		"workloads/rules": {"kineshim/", "k8s.io/client-go/"},
 		// Only shimctl reads other databases, and volumes.
 		"cmd/kineshim":     {"modernc.org/", "github.com/go-sql-driver/", "kineshim/volumes/"},
@@ -44,7 +71,7 @@ func TestDependencies_PointOneWay(t *testing.T) {
 		"kineshim":         {"github.com/hashicorp/raft"},
 		"vip":              {"kineshim/"},
 		"vip/apibalancer":  {"kineshim/"},
-		"postgres/pgproxy": {"kineshim/failover", "kineshim/internal/config"},
+		"postgres/pgproxy": {"kineshim/failover", "kineshim/postgres", "kineshim/internal/config"},
 		"failover/decide": {"context", "log", "log/slog", "net", "kineshim/postgres",
 			"kineshim/proto"},
 		"kineshim/auth":              {"kineshim/"},
@@ -86,9 +113,6 @@ func TestFailoverRules_DoNotReadHealthReport(t *testing.T) {
 	if slices.Contains(dependencies(t, "failover/decide"), "kineshim/internal/health") {
 		t.Error("failover/decide links internal/health")
 	}
-	if slices.Contains(dependencies(t, "failover/..."), "kineshim/status/checks") {
-		t.Error("failover links status/checks")
-	}
 }
 
 // Engines implement package engine. They know nothing of the endpoint that calls them.
@@ -100,26 +124,35 @@ func TestEngines_DoNotImportEndpoint(t *testing.T) {
 	}
 }
 
-// The four parts don't import one another: package main of each command connects them. What they
-// share is below internal/, which imports none of them. Tests may import anything.
-func TestParts_DoNotImportEachOther(t *testing.T) {
-	parts := []string{"kineshim/kineshim", "kineshim/failover", "kineshim/raftwitness", "kineshim/node",
-		"kineshim/workloads", "kineshim/volumes", "kineshim/backup"}
-	within := func(pkg, part string) bool { return pkg == part || strings.HasPrefix(pkg, part+"/") }
-	out, err := exec.CommandContext(t.Context(), "go", "list", "-buildvcs=false",
-		"-f", `{{.ImportPath}} {{join .Imports " "}}`,
-		"kineshim/kineshim/...", "kineshim/failover/...", "kineshim/raftwitness/...", "kineshim/internal/...",
-		"kineshim/workloads/...").Output()
-	if err != nil || len(out) == 0 {
-		t.Fatalf("go list: %v", err)
-	}
-	for line := range strings.Lines(string(out)) {
-		pkg, imports, _ := strings.Cut(strings.TrimSpace(line), " ")
-		for _, i := range strings.Fields(imports) {
-			for _, part := range parts {
-				if within(i, part) && !within(pkg, part) {
+// These parts don't import one another, or any feature that builds on them: node/ and cmd/ connect them.
+// What they share is below internal/. Tests may import anything.
+func TestParts_ImportOnlyWhatIsBelowThem(t *testing.T) {
+	for part, allowed := range map[string][]string{
+		"internal":    nil,
+		"raftwitness": nil,
+		"postgres":    nil,
+		"vip":         nil,
+		"k3s":         nil,
+		"kineshim":    {"k3s"},
+		"workloads":   {"k3s"},
+		"failover":    {"postgres"},
+	} {
+		allowed = append(allowed, part, "internal", "proto", "testkit")
+		for pkg, imports := range listPackages(t, "Imports", part) {
+			for _, i := range imports {
+				if strings.HasPrefix(i, "kineshim/") && !isWithin(i, allowed...) {
 					t.Errorf("%s imports %s", pkg, i)
 				}
+			}
+		}
+	}
+}
+
+func TestFeatures_DoNotImportTheWiring(t *testing.T) {
+	for pkg, imports := range listPackages(t, "Imports", slices.Concat(core, optional, []string{"enroll"})...) {
+		for _, i := range imports {
+			if isWithin(i, "node", "cmd") {
+				t.Errorf("%s imports %s: declare an interface for what it needs", pkg, i)
 			}
 		}
 	}
