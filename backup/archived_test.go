@@ -59,7 +59,7 @@ func TestManager_OldArchivedObjectsBlockNothing(t *testing.T) {
 
 		// A recovery would settle for older data if the object counted as lost.
 		began := time.Now()
-		_, err := replay.Build(c.Context(), c.archive, replay.Options{Moment: catalog.Moment{Revision: old}})
+		_, err := replay.Build(c.Context(), c.archive, replay.Options{Revision: old})
 		if !errors.Is(err, store.ErrArchived) || archive.IsLost(err) || time.Since(began) > 0 {
 			c.Errorf("Build() = %v after %v, want ErrArchived without retries", err, time.Since(began))
 		}

@@ -58,7 +58,7 @@ func (c *cluster) rollBack(do func(*cluster)) lostPast {
 
 func (c *cluster) stillHas(p lostPast) {
 	c.Helper()
-	r, err := replay.Build(c.Context(), c.archive, replay.Options{Moment: catalog.Moment{History: string(p.history)}})
+	r, err := replay.Build(c.Context(), c.archive, replay.Options{History: string(p.history)})
 	if err != nil {
 		c.Fatal(err)
 	}

@@ -44,7 +44,7 @@ func TestManager_DamagedDatabaseStopsOnlyItsOwnDumps(t *testing.T) {
 	simulate(t, farAway, func(c *cluster) {
 		good := c.list().Dumps("shop").Latest()
 		c.a.damage.Store(&damage.Finding{
-			Scope: damage.Applications, What: "an invalid page", Place: damage.Place{Database: "shop"},
+			Scope: damage.Applications, What: "an invalid page", Database: "shop",
 		})
 		for range 3 { // each is longer than anything is kept
 			c.a.stop()

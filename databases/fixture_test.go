@@ -73,9 +73,7 @@ func newFixture(t *testing.T) *fixture {
 			Applications: func() []config.Application { return f.current.Applications.Databases },
 		},
 		Settings: &settings.Server{
-			Member: settings.Member{
-				Store: settings.Open(t.TempDir(), "c-1", log), Apply: f.apply, Warnings: func() []string { return nil },
-			},
+			Store: settings.Open(t.TempDir(), "c-1", log), Apply: f.apply, Warnings: func() []string { return nil },
 			Name: file.Name, Network: noOtherMembers{}, Check: f.check,
 			Primary: func() (settings.Version, bool) { return settings.Version{Epoch: 1}, true },
 		},

@@ -95,7 +95,7 @@ func founded(cfg config.Node) map[string]raftmember.Identity {
 		if m.Witness() {
 			role = record.Witness
 		}
-		voters = append(voters, raftmember.Peer{Member: record.Member{Name: name, Role: role}, Raft: m.Raft})
+		voters = append(voters, raftmember.Peer{Name: name, Role: role, Raft: m.Raft})
 	}
 	ids := map[string]raftmember.Identity{}
 	for _, id := range raftmember.Found(cfg.Name, cfg.Timing.HeartbeatTimeout, voters) {

@@ -110,7 +110,7 @@ func (o Options) checkRehearsal(cfg config.Node) error {
 		return fmt.Errorf("a rehearsal must have no backup, alarms or power switches: remove them from %s", o.Config)
 	}
 	var own []netip.Addr
-	for _, address := range strings.Split(o.VIP+","+vipsOf(cfg), ",") {
+	for address := range strings.SplitSeq(o.VIP+","+vipsOf(cfg), ",") {
 		if p, err := (config.VIP{Address: strings.TrimSpace(address)}).Prefix(); err == nil { // init reports the others
 			own = append(own, p.Addr())
 		}

@@ -133,7 +133,7 @@ func votersOf(cfg config.Node) []member.Peer {
 		if m.Witness() {
 			role = record.Witness
 		}
-		voters = append(voters, member.Peer{Member: record.Member{Name: name, Role: role},
+		voters = append(voters, member.Peer{Name: name, Role: role,
 			Raft: m.Raft, Peer: m.Peer, Postgres: m.Postgres})
 	}
 	slices.SortFunc(voters, func(a, b member.Peer) int { return strings.Compare(a.Name, b.Name) })

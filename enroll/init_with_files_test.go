@@ -36,9 +36,9 @@ func TestJoin_KeepsUnreadableIdentity(t *testing.T) {
 func TestJoin_RepeatKeepsPasswords(t *testing.T) {
 	dir := t.TempDir()
 	ids := member.Found("a", time.Second, []member.Peer{
-		{Member: record.Member{Name: "a", Role: record.Data}, Raft: "a:1"},
-		{Member: record.Member{Name: "b", Role: record.Data}, Raft: "b:1"},
-		{Member: record.Member{Name: "w", Role: record.Witness}, Raft: "w:1"},
+		{Name: "a", Role: record.Data, Raft: "a:1"},
+		{Name: "b", Role: record.Data, Raft: "b:1"},
+		{Name: "w", Role: record.Witness, Raft: "w:1"},
 	})
 	authority, err := pki.NewAuthority(ids[1].ClusterID, time.Now())
 	if err != nil {

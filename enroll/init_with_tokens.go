@@ -283,7 +283,7 @@ func (o Options) NewTokens(ctx context.Context, stdout io.Writer) error {
 	if err != nil {
 		return err
 	}
-	s := nodeSetup{ConfigFile: join.ConfigFile{Path: o.Config}, cfg: cfg}
+	s := nodeSetup{Path: o.Config, cfg: cfg}
 	// the service's own user may not start the service, which is running anyway
 	if err = s.Own(cfg.DataDir); err == nil && os.Geteuid() == 0 {
 		_, err = s.startService(ctx)

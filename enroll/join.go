@@ -276,7 +276,7 @@ func (o Options) expectedSetup(s nodeSetup, t join.Token, a join.Answer, q join.
 		}
 	}
 
-	self := member.Peer{Member: record.Member{Name: q.Name, Role: record.Data},
+	self := member.Peer{Name: q.Name, Role: record.Data,
 		Raft: q.Raft, Peer: q.Peer, Postgres: q.Postgres}
 	other := self.OnHost(join.HostOf(t.Addresses[0]))
 	other.Name = a.Founder

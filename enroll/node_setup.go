@@ -141,7 +141,7 @@ func vipsOf(cfg config.Node) string {
 // memberAt returns this machine as a member, with the addresses from its configuration, or at the
 // host with the default ports.
 func (s nodeSetup) memberAt(host string) (member.Peer, error) {
-	p := member.Peer{Member: record.Member{Name: s.cfg.Name, Role: record.Data}}
+	p := member.Peer{Name: s.cfg.Name, Role: record.Data}
 	if m, ok := s.cfg.Members[s.cfg.Name]; ok {
 		p.Raft, p.Peer, p.Postgres = m.Raft, m.Peer, m.Postgres
 		return p, nil

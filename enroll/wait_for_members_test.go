@@ -17,7 +17,7 @@ import (
 func TestWaitingStatus_IsOneLine(t *testing.T) {
 	noon := time.Date(2026, 1, 2, 12, 0, 0, 0, time.UTC)
 	f := join.New("c", time.Second,
-		member.Peer{Member: record.Member{Name: "a", Role: record.Data}, Raft: "192.0.2.10:2384"})
+		member.Peer{Name: "a", Role: record.Data, Raft: "192.0.2.10:2384"})
 	for _, role := range f.Missing() {
 		if _, err := f.Invite(role, [32]byte{}, time.Hour, noon); err != nil {
 			t.Fatal(err)

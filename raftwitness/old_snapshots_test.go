@@ -118,9 +118,8 @@ func (c *testCluster) offerSnapshot(leader, to string) raft.InstallSnapshotRespo
 	}
 	defer content.Close()
 	req := raft.InstallSnapshotRequest{
-		RPCHeader: raft.RPCHeader{
-			ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(c.ids[leader].ServerID), Addr: []byte(c.ids[leader].ServerID),
-		}, SnapshotVersion: m.Version, Term: n.Term(), LastLogIndex: m.Index, LastLogTerm: m.Term, Size: m.Size,
+		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(c.ids[leader].ServerID), Addr: []byte(c.ids[leader].ServerID),
+		SnapshotVersion: m.Version, Term: n.Term(), LastLogIndex: m.Index, LastLogTerm: m.Term, Size: m.Size,
 		Configuration: raft.EncodeConfiguration(m.Configuration), ConfigurationIndex: m.ConfigurationIndex,
 	}
 	var resp raft.InstallSnapshotResponse

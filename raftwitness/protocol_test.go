@@ -76,7 +76,7 @@ func testProtocol(t *testing.T, name string, script func(*protocolTest)) {
 			if name == "w" {
 				role = record.Witness
 			}
-			peers = append(peers, member.Peer{Member: record.Member{Name: name, ServerID: name + "-1", Role: role}, Raft: name})
+			peers = append(peers, member.Peer{Name: name, ServerID: name + "-1", Role: role, Raft: name})
 		}
 		p.authority = votertest.NewAuthority(t, protocolCluster)
 		for _, m := range peers {
@@ -493,7 +493,7 @@ func TestHelloOfADeathwatch(t *testing.T) {
 		}
 	}()
 	peers := []member.Peer{{
-		Member: record.Member{Name: "w", ServerID: "w-1", Role: record.Witness}, Raft: ln.Addr().String(),
+		Name: "w", ServerID: "w-1", Role: record.Witness, Raft: ln.Addr().String(),
 	}}
 	id := member.Identity{ClusterID: protocolCluster, Name: "a", ServerID: "a-1", Promise: protocolPromise, Peers: peers}
 	if err := transport.Depart(votertest.Timeout(t, votertest.Patience), nil, id, peers[0], 7); err != nil {

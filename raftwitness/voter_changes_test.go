@@ -202,7 +202,7 @@ func TestReplacedVoterIsAlwaysRefused(t *testing.T) {
 	c.agree()
 	b := c.node("b")
 	far := incarnation.Claim{
-		Log: "l", Run: 1, Nonce: "n", Lineage: member.Lineage{Generation: 99, GenerationID: "x", Incarnation: 1_000_000_000},
+		Log: "l", Run: 1, Nonce: "n", Generation: 99, GenerationID: "x", Incarnation: 1_000_000_000,
 	}
 	for name, call := range map[string]transport.Call{
 		"that this voter is void":      {Message: transport.GiveUp{Why: "x"}, Claim: far},

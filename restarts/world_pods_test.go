@@ -190,9 +190,9 @@ func (m *machine) Pods(context.Context) (*rules.Cluster, error) {
 
 	c := new(rules.Cluster)
 	for _, server := range m.servers {
-		node := core.Node{ObjectMeta: metav1.ObjectMeta{Name: server.name, Annotations: map[string]string{
+		node := core.Node{Name: server.name, Annotations: map[string]string{
 			rules.ServerAnnotation: server.name, rules.ReturnedAnnotation: server.bootedAt.Format(time.RFC3339),
-		}}}
+		}}
 		node.Status.Conditions = []core.NodeCondition{{Type: core.NodeReady, Status: core.ConditionTrue}}
 		c.Nodes = append(c.Nodes, node)
 	}
@@ -204,11 +204,10 @@ func (m *machine) Pods(context.Context) (*rules.Cluster, error) {
 
 func (a *application) addTo(c *rules.Cluster) {
 	meta, replicas := metav1.ObjectMeta{Namespace: "shop", Name: a.name}, new(int32(len(a.pods)))
-	template := core.Pod{ObjectMeta: metav1.ObjectMeta{
+	template := core.Pod{
 		Namespace:       "shop",
 		Labels:          map[string]string{apps.DefaultDeploymentUniqueLabelKey: "hash"},
-		OwnerReferences: []metav1.OwnerReference{{Kind: a.kind, Name: a.name, Controller: new(true)}},
-	}}
+		OwnerReferences: []metav1.OwnerReference{{Kind: a.kind, Name: a.name, Controller: new(true)}}}
 
 	switch {
 	case len(a.pods) == 0:

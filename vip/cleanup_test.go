@@ -80,7 +80,7 @@ func TestCleanUp_RealKernel(t *testing.T) {
 
 func cleanUpHelper(arg string) {
 	var vips []VIP
-	for _, a := range strings.Fields(arg) {
+	for a := range strings.FieldsSeq(arg) {
 		vips = append(vips, VIP{Address: netip.MustParsePrefix(a + "/32")})
 	}
 	var k Kernel

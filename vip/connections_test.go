@@ -66,7 +66,7 @@ func silentHelper(port string) {
 func waitingHelper(arg string) {
 	dialer := net.Dialer{Timeout: 10 * time.Second, KeepAlive: -1} // a keep-alive would cause a reset too
 	addresses, port, _ := strings.Cut(arg, " ")
-	for _, a := range strings.Split(addresses, ",") {
+	for a := range strings.SplitSeq(addresses, ",") {
 		conn, err := dialer.Dial("tcp", net.JoinHostPort(a, port))
 		if err != nil {
 			panic(err)
@@ -83,7 +83,7 @@ func waitingHelper(arg string) {
 // tickleHelper notifies the clients, as the new holder of the addresses.
 func tickleHelper(clients string) {
 	all := map[netip.Addr][]Connection{}
-	for _, c := range strings.Split(clients, ",") {
+	for c := range strings.SplitSeq(clients, ",") {
 		client := netip.MustParseAddrPort(c)
 		at := vip4
 		if client.Addr().Is6() {

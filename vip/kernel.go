@@ -192,7 +192,7 @@ func (k *Kernel) Remove(p Place) error {
 }
 
 func linkOf(p Place) netlink.Link {
-	return &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: p.Index, Name: p.Interface}}
+	return &netlink.Device{Index: p.Index, Name: p.Interface}
 }
 
 func request(p Place) *netlink.Addr {

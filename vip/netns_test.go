@@ -227,7 +227,7 @@ const (
 // renews when it is lost. It prints "address node microseconds" for each answer.
 func clientHelper(arg string) {
 	var out sync.Mutex
-	for _, a := range strings.Split(arg, ",") {
+	for a := range strings.SplitSeq(arg, ",") {
 		go func() {
 			var conn net.Conn
 			buf := make([]byte, 16)

@@ -251,7 +251,7 @@ func TestRetention_KeepsHoursDaysWeeksAndWhatWasReplaced(t *testing.T) {
 	var all []Backup
 	for hour := range int64(21 * 24) {
 		all = append(all, Backup{Claim: claim, Sequence: hour, Time: monday.Add(time.Duration(hour) * time.Hour),
-			Source: Source{Generation: 1 + hour/150}})
+			Generation: 1 + hour/150})
 	}
 	expired := Retention{Keep: config.Keep{Hours: 2, Days: 3, Weeks: 2}, Claims: []Claim{claim}}.Expired(all)
 	var kept []int64

@@ -201,7 +201,7 @@ func (a *api) record(err error, apiVersion, kind string, o metav1.Object, c chan
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.events = append(a.events, core.Event{
-		ObjectMeta: metav1.ObjectMeta{GenerateName: "kineshim-", Namespace: o.GetNamespace()},
+		GenerateName: "kineshim-", Namespace: o.GetNamespace(),
 		InvolvedObject: core.ObjectReference{
 			APIVersion: apiVersion, Kind: kind, Namespace: o.GetNamespace(), Name: o.GetName(), UID: o.GetUID(),
 		},

@@ -66,7 +66,7 @@ func TestManager_FirstStartOfK3sIsNoOutage(t *testing.T) {
 				Type: core.NodeReady, Status: core.ConditionFalse,
 				LastTransitionTime: metav1.NewTime(created.Add(c.readyFor)),
 			}}
-			pod := core.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "one"}}
+			pod := core.Pod{Namespace: c.namespace, Name: "one"}
 			pod.Spec.NodeName = node.Name
 			cluster := &rules.Cluster{Nodes: []core.Node{*node}, Pods: []core.Pod{pod}}
 

@@ -34,10 +34,10 @@ func requireCommands(t *testing.T, when string, lines []string, want ...string) 
 // is a directory on the node, or is Lost if that is "".
 func (w *world) bindPrinter(node string) {
 	claim := &core.PersistentVolumeClaim{
-		ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespaceDefault, Name: "spool", UID: "spool"},
-		Spec:       core.PersistentVolumeClaimSpec{VolumeName: "pv"},
+		Namespace: metav1.NamespaceDefault, Name: "spool", UID: "spool",
+		Spec: core.PersistentVolumeClaimSpec{VolumeName: "pv"},
 	}
-	volume := &core.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "pv"}}
+	volume := &core.PersistentVolume{Name: "pv"}
 	volume.Spec.Local = &core.LocalVolumeSource{Path: "/spool"}
 	volume.Spec.NodeAffinity = &core.VolumeNodeAffinity{Required: &core.NodeSelector{
 		NodeSelectorTerms: []core.NodeSelectorTerm{{MatchExpressions: []core.NodeSelectorRequirement{
@@ -52,9 +52,8 @@ func (w *world) bindPrinter(node string) {
 
 	w.pods = slices.DeleteFunc(w.pods, func(p *pod) bool { return p.app == printer })
 	w.createPod(printer)
-	w.pods[len(w.pods)-1].Spec = core.PodSpec{Volumes: []core.Volume{{VolumeSource: core.VolumeSource{
-		PersistentVolumeClaim: &core.PersistentVolumeClaimVolumeSource{ClaimName: claim.Name},
-	}}}}
+	w.pods[len(w.pods)-1].Spec = core.PodSpec{Volumes: []core.Volume{{
+		PersistentVolumeClaim: &core.PersistentVolumeClaimVolumeSource{ClaimName: claim.Name}}}}
 }
 
 func (w *world) backUpPrinter() {

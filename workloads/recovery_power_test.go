@@ -22,9 +22,8 @@ func TestManager_CutsNoPowerForARecovery(t *testing.T) {
 
 			p := w.pods[len(w.pods)-1]
 			p.Spec.Containers = []core.Container{{VolumeMounts: []core.VolumeMount{{Name: "nas"}}}}
-			p.Spec.Volumes = append(p.Spec.Volumes, core.Volume{Name: "nas", VolumeSource: core.VolumeSource{
-				NFS: &core.NFSVolumeSource{Server: "nas"},
-			}})
+			p.Spec.Volumes = append(p.Spec.Volumes, core.Volume{Name: "nas",
+				NFS: &core.NFSVolumeSource{Server: "nas"}})
 			if isExclusive {
 				p.Annotations = map[string]string{rules.KindAnnotation: string(rules.Exclusive)}
 				p.app = ledger

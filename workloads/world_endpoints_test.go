@@ -116,11 +116,10 @@ func hasName(name string) func(*discovery.EndpointSlice) bool {
 }
 
 func (s *service) sliceFor(p *pod) *discovery.EndpointSlice {
-	slice := &discovery.EndpointSlice{AddressType: discovery.AddressTypeIPv4, ObjectMeta: metav1.ObjectMeta{
+	slice := &discovery.EndpointSlice{AddressType: discovery.AddressTypeIPv4,
 		Namespace: metav1.NamespaceDefault, Name: s.name + "-slice", Labels: map[string]string{
 			discovery.LabelManagedBy: "endpointslice-controller.k8s.io", discovery.LabelServiceName: s.name,
-		},
-	}}
+		}}
 	if s.split {
 		slice.Name += "-" + p.Name
 	}

@@ -80,18 +80,18 @@ type objects struct {
 func (w *world) createObjects() {
 	w.install(allApps...)
 	w.lease = &coordination.Lease{
-		ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespaceSystem, Name: "kube-controller-manager"},
-		Spec:       coordination.LeaseSpec{HolderIdentity: new("node2_1")},
+		Namespace: metav1.NamespaceSystem, Name: "kube-controller-manager",
+		Spec: coordination.LeaseSpec{HolderIdentity: new("node2_1")},
 	}
 	w.readyAt = map[placement]time.Time{}
 	w.apiEndpoints = &discovery.EndpointSlice{
-		ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespaceDefault, Name: "kubernetes"},
-		Ports:      []discovery.EndpointPort{{Port: new(int32(6443))}},
+		Namespace: metav1.NamespaceDefault, Name: "kubernetes",
+		Ports: []discovery.EndpointPort{{Port: new(int32(6443))}},
 	}
 	for _, m := range w.machines() {
 		m.node = &core.Node{
-			ObjectMeta: metav1.ObjectMeta{Name: m.name, Labels: map[string]string{core.LabelHostname: m.name}},
-			Status:     core.NodeStatus{Addresses: []core.NodeAddress{{Type: core.NodeInternalIP, Address: m.address}}},
+			Name: m.name, Labels: map[string]string{core.LabelHostname: m.name},
+			Status: core.NodeStatus{Addresses: []core.NodeAddress{{Type: core.NodeInternalIP, Address: m.address}}},
 		}
 		m.heartbeat = time.Now()
 		m.setReadiness(core.ConditionTrue)
@@ -131,7 +131,7 @@ func (w *world) list(resource string) (all []metav1.Object) {
 }
 
 func (a *app) deployment() *apps.Deployment {
-	d := &apps.Deployment{ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespaceDefault, Name: a.name}}
+	d := &apps.Deployment{Namespace: metav1.NamespaceDefault, Name: a.name}
 	d.Spec.Replicas = new(int32(a.replicas))
 	if a.recreate {
 		d.Spec.Strategy.Type = apps.RecreateDeploymentStrategyType

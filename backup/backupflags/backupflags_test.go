@@ -32,12 +32,12 @@ func TestOver_KeepsCredentialsOnlyForTheSameDestination(t *testing.T) {
 	for to, want := range map[string]config.Backup{
 		"": old, "s3://a/b/": old, "/mnt/nas": {To: "/mnt/nas", VerifyAt: "01:00"},
 	} {
-		d := Destination{Backup: config.Backup{To: to}}
+		d := Destination{To: to}
 		if got, err := d.Over(old); got != want || err != nil {
 			t.Errorf("%q: %+v, %v", to, got, err)
 		}
 	}
-	d := Destination{Backup: config.Backup{To: "sftp://backup@nas/x"}}
+	d := Destination{To: "sftp://backup@nas/x"}
 	if _, err := d.Over(old); err == nil {
 		t.Error("another server gets the old credentials")
 	}

@@ -170,8 +170,8 @@ func TestBuild_EveryMomentOfRandomHistories(t *testing.T) {
 			f.random(r, end, 20)
 			for revision := int64(1); revision <= end; revision++ {
 				for _, o := range []Options{
-					{Moment: catalog.Moment{Revision: revision}, runBytes: 1 + r.IntN(2000)},
-					{Moment: catalog.Moment{Time: timeOf(revision).Add(time.Duration(r.IntN(2)) * 999 * time.Millisecond)},
+					{Revision: revision, runBytes: 1 + r.IntN(2000)},
+					{Time: timeOf(revision).Add(time.Duration(r.IntN(2)) * 999 * time.Millisecond),
 						Wants: func(key string) bool { return !strings.HasSuffix(key, "3") }},
 				} {
 					got, err := f.restore(o)
@@ -231,7 +231,7 @@ func (f *fixture) checkLoss(lost catalog.Entry, missing bool, m catalog.Moment, 
 	}
 	if found := advice.FindStringSubmatch(err.Error()); found != nil {
 		revision := must(strconv.ParseInt(found[1], 10, 64))
-		if r, err := f.restore(Options{Moment: catalog.Moment{Revision: revision}}); err != nil ||
+		if r, err := f.restore(Options{Revision: revision}); err != nil ||
 			r.Header.Revision != revision || revision < lost.After {
 			f.Fatalf("without %s, the advice is revision %d: %v", lost.Name(), revision, err)
 		}
@@ -255,7 +255,7 @@ func TestBuild_OlderHistoryDoesNotReplaceOneWithoutSnapshot(t *testing.T) {
 		}
 		f.changes(102, 110)
 	}
-	if r, err := Build(t.Context(), f.Archive, Options{Moment: catalog.Moment{Time: timeOf(50)}}); err != nil ||
+	if r, err := Build(t.Context(), f.Archive, Options{Time: timeOf(50)}); err != nil ||
 		r.Header.Revision != 10 {
 		t.Errorf("the older history: %v", err)
 	}
@@ -270,7 +270,7 @@ func TestBuild_WarnsOfMomentsThatAreNotKept(t *testing.T) {
 	}
 	f.changes(120, 130)
 	for at, want := range map[int64]bool{15: true, 25: true, 115: true, 125: false, 999: false} {
-		got := must(Build(t.Context(), f.Archive, Options{Moment: catalog.Moment{Time: timeOf(at)}}))
+		got := must(Build(t.Context(), f.Archive, Options{Time: timeOf(at)}))
 		if got.Incomplete != want {
 			t.Errorf("second %d gives revision %d, with the warnings %q", at, got.Header.Revision, got.Warnings())
 		}

@@ -19,9 +19,9 @@ import (
 // pipeInto returns a function that pipes an enrollment of one cluster's nth witness into join.
 func pipeInto(h *host) func(n uint64, dialed string, flags ...string) (code int, output string) {
 	id := member.Found("a", time.Second, []member.Peer{
-		{Member: record.Member{Name: "a", Role: record.Data}, Raft: "127.0.0.2:2384"},
-		{Member: record.Member{Name: "b", Role: record.Data}, Raft: "127.0.0.3:2384"},
-		{Member: record.Member{Name: "w", Role: record.Witness}},
+		{Name: "a", Role: record.Data, Raft: "127.0.0.2:2384"},
+		{Name: "b", Role: record.Data, Raft: "127.0.0.3:2384"},
+		{Name: "w", Role: record.Witness},
 	})[2]
 	authority, err := pki.NewAuthority(id.ClusterID, time.Now())
 	must(h.t, err)

@@ -22,9 +22,9 @@ import (
 func enrolled(t *testing.T, path string, which int) string {
 	t.Helper()
 	ids := member.Found("a", time.Second, []member.Peer{
-		{Member: record.Member{Name: "a", Role: record.Data}, Raft: "a.example:2384"},
-		{Member: record.Member{Name: "b", Role: record.Data}, Raft: "b.example:2384"},
-		{Member: record.Member{Name: "w", Role: record.Witness}, Raft: "w.example:2384"},
+		{Name: "a", Role: record.Data, Raft: "a.example:2384"},
+		{Name: "b", Role: record.Data, Raft: "b.example:2384"},
+		{Name: "w", Role: record.Witness, Raft: "w.example:2384"},
 	})
 	authority, err := pki.NewAuthority(ids[2].ClusterID, time.Now())
 	if err != nil {

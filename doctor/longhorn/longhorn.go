@@ -56,7 +56,7 @@ type checker struct {
 
 // Check checks the Longhorn in the cluster of the k3s below root. Without one, it has no findings.
 func Check(ctx context.Context, root string) []finding.Finding {
-	c := &checker{Group: finding.Group{Check: CheckName}}
+	c := &checker{Check: CheckName}
 	installed, err := c.connect(ctx, root)
 	if err != nil && hasTraces(root) {
 		c.report("Longhorn", err)

@@ -130,7 +130,7 @@ func (s *Store) issueReplicationCertificates(now time.Time) (*replicationCertifi
 	r := &replicationCertificates{
 		client: postgres.TLS{CA: s.Credentials.Trusted(), PeerName: s.other,
 			ClientCert: client.Cert, ClientKey: client.Key},
-		Validity: pki.Validity{NotBefore: now, NotAfter: now.Add(s.lifetime)}, by: authority,
+		NotBefore: now, NotAfter: now.Add(s.lifetime), by: authority,
 	}
 	r.server, err = tls.X509KeyPair(server.Cert, server.Key)
 	return r, err

@@ -68,7 +68,7 @@ type witnessSetup struct {
 
 // newSetup reads the configuration, or generates one from the command line.
 func (o Options) newSetup() (witnessSetup, error) {
-	s := witnessSetup{ConfigFile: join.ConfigFile{Path: o.Config}}
+	s := witnessSetup{Path: o.Config}
 	there, err := config.Read(o.Config)
 	if err == nil {
 		s.cfg, err = config.ParseWitness(o.Config, there)

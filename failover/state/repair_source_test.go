@@ -145,7 +145,7 @@ func TestReindexDue_AfterAPassingFaultOfAPrimary(t *testing.T) {
 	for epoch, want := range []int{0, 1} {
 		f := serving()
 		f.Postgres.Data.Promotion.Epoch = uint64(epoch)
-		f.ReindexWithdrawn(damage.Verdict{{Place: damage.Place{Database: "shop", File: "base/1/2"}}})
+		f.ReindexWithdrawn(damage.Verdict{{Database: "shop", File: "base/1/2"}})
 		if due := f.ReindexDue(f.Now); len(due.Places) != want {
 			t.Errorf("promoted in epoch %d: %+v", epoch, due)
 		}

@@ -93,8 +93,8 @@ func (l *load) expectStall(t *testing.T, what string, since time.Time, atMost ti
 func TestQuickRows_OnLoopback(t *testing.T) {
 	testenv.Cluster(t, "cluster-test")
 	buildOnce(t.Context(), t)
-	l := lab.Lab{Options: lab.Options{Binaries: shared.binaries, Loopback: true, Engine: engine(), Hold: hold,
-		Out: io.Discard, KeepDir: cluster.EvidenceDir()}}
+	l := lab.Lab{Binaries: shared.binaries, Loopback: true, Engine: engine(), Hold: hold,
+		Out: io.Discard, KeepDir: cluster.EvidenceDir()}
 	t.Cleanup(func() { must(t, l.Close()) })
 	for _, row := range lab.LoopbackRows(testnet.Supported() == nil) {
 		t.Run("row"+row.Number, func(t *testing.T) {

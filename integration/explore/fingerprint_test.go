@@ -118,8 +118,8 @@ func (h *hasher) add(pointers ...any) {
 func (h *hasher) addValue(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Struct:
-		for i := range v.NumField() {
-			h.addValue(v.Field(i))
+		for _, field := range v.Fields() {
+			h.addValue(field)
 		}
 	case reflect.Slice: // the WAL is hashed separately, and no rule reads the others
 	case reflect.String:

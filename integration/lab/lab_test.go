@@ -43,7 +43,7 @@ func TestLab(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := Lab{Options: Options{Binaries: build(t), Out: io.Discard, KeepDir: cluster.EvidenceDir()}}
+	l := Lab{Binaries: build(t), Out: io.Discard, KeepDir: cluster.EvidenceDir()}
 	t.Cleanup(func() {
 		if err := l.Close(); err != nil {
 			t.Error(err)

@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	core "k8s.io/api/core/v1"
-	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 
 	"kineshim/integration/lab/testnet"
@@ -31,8 +30,8 @@ const (
 // storeAgent stores the Node of the host Client, whose node-ip is on its second interface.
 func (t *Trial) storeAgent(flannelAddress string) {
 	node := core.Node{
-		ObjectMeta: meta.ObjectMeta{Annotations: map[string]string{"flannel.alpha.coreos.com/public-ip": flannelAddress}},
-		Status:     core.NodeStatus{Addresses: []core.NodeAddress{{Type: core.NodeInternalIP, Address: storageAddress}}},
+		Annotations: map[string]string{"flannel.alpha.coreos.com/public-ip": flannelAddress},
+		Status:      core.NodeStatus{Addresses: []core.NodeAddress{{Type: core.NodeInternalIP, Address: storageAddress}}},
 	}
 	raw, err := node.Marshal()
 	t.Must(err)

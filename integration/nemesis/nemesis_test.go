@@ -51,7 +51,7 @@ func config(t *testing.T, bug ...mutant.Mutant) Config {
 			t.Errorf("left behind: %v", left)
 		}
 	})
-	return Config{Options: lab.Options{Binaries: b, Out: t.Output(), KeepDir: cluster.EvidenceDir()}}
+	return Config{Binaries: b, Out: t.Output(), KeepDir: cluster.EvidenceDir()}
 }
 
 func parse(t *testing.T, text string) []Burst {

@@ -19,7 +19,6 @@ import (
 	"kineshim/failover/datanode"
 	"kineshim/failover/decide"
 	"kineshim/failover/lostwrites"
-	"kineshim/failover/state"
 	"kineshim/internal/config"
 	"kineshim/internal/disk"
 	"kineshim/internal/health"
@@ -279,9 +278,7 @@ func (p *process) newAgent() {
 	w.require(err == nil, "open the lost writes of %s: %v", m.name, err)
 	p.engine = &engine{p: p}
 	p.agent = failover.New(datanode.Config{
-		Setup: state.Setup{
-			Self: m.name, Other: m.other().name, Witness: w.w.name, Founder: p.id.IsFounder(), Timing: w.timing,
-		},
+		Self: m.name, Other: m.other().name, Witness: w.w.name, Founder: p.id.IsFounder(), Timing: w.timing,
 		ServerID: p.id.ServerID, ClusterID: p.id.ClusterID, Members: p.id.Members(), LostWrites: lost, Log: p.log,
 		Store: voterstore.Store{Node: p.voter}, Postgres: server{p, m.pg}, Engine: p.engine, Copies: copies{p},
 		Peer: peerLink{from: p}, Disk: diskWatch{m}, VIPs: m.vips, Now: m.clock.now,

@@ -60,7 +60,7 @@ func TestAlarms_RejectsInvalidSettings(t *testing.T) {
 				t.Errorf("%s: %v", c.alarms, err)
 				continue
 			}
-			for _, want := range strings.Split(c.want, "|") {
+			for want := range strings.SplitSeq(c.want, "|") {
 				if err != nil && !strings.Contains(err.Error(), want) {
 					t.Errorf("%s: no %q in\n%v", c.alarms, want, err)
 				}

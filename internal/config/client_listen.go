@@ -35,7 +35,7 @@ func (l *ClientListen) UnmarshalYAML(v *yaml.Node) error {
 // ParseClientListen parses addresses separated by commas.
 func ParseClientListen(text string) ClientListen {
 	var l ClientListen
-	for _, one := range strings.Split(text, ",") {
+	for one := range strings.SplitSeq(text, ",") {
 		l = append(l, strings.TrimSpace(one))
 	}
 	return l

@@ -119,13 +119,13 @@ func (k keySet) add(t reflect.Type, below string) {
 		return
 	}
 	k.below[t.String()] = below
-	for i := range t.NumField() {
-		name, _, _ := strings.Cut(t.Field(i).Tag.Get("yaml"), ",")
-		if !t.Field(i).IsExported() || name == "" || name == "-" {
+	for field := range t.Fields() {
+		name, _, _ := strings.Cut(field.Tag.Get("yaml"), ",")
+		if !field.IsExported() || name == "" || name == "-" {
 			continue
 		}
 		k.of[t.String()] = append(k.of[t.String()], name)
-		k.add(t.Field(i).Type, name)
+		k.add(field.Type, name)
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	core "k8s.io/api/core/v1"
-	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"kineshim/testkit/k3stest"
 )
@@ -21,10 +20,10 @@ func TestAddresses_OfNodesAndPods(t *testing.T) {
 		return encode(&core.Pod{Status: core.PodStatus{Phase: phase, PodIPs: ips}})
 	}
 	agent := &core.Node{
-		ObjectMeta: meta.ObjectMeta{Annotations: map[string]string{
+		Annotations: map[string]string{
 			"flannel.alpha.coreos.com/public-ip": "198.51.100.7", "k3s.io/internal-ip": "192.0.2.7,2001:db8::7",
 			"example.com/router": "192.0.2.254",
-		}},
+		},
 		Spec: core.NodeSpec{PodCIDR: "10.42.1.0/24", PodCIDRs: []string{"10.42.1.0/24", "fd42::/64"}},
 		Status: core.NodeStatus{Addresses: []core.NodeAddress{
 			{Type: core.NodeInternalIP, Address: "192.0.2.8"}, {Type: core.NodeExternalIP, Address: "203.0.113.7"},

@@ -84,7 +84,7 @@ func (h *Host) Migrate(ctx context.Context) error {
 
 // planMigration returns nil if there is nothing to do.
 func (h *Host) planMigration(ctx context.Context, last *journal) (m *migration, err error) {
-	m = &migration{journal: journal{Command: migrateCommand, Etcd: h.K3s.EmbeddedEtcd}, source: h.K3s.ServerDir}
+	m = &migration{Command: migrateCommand, Etcd: h.K3s.EmbeddedEtcd, source: h.K3s.ServerDir}
 	switchedAlready := UsesNode(h.K3s, h.Config)
 	onSQLite := !m.Etcd && (switchedAlready || h.K3s.Endpoint == "")
 	switch hasFile := exists(h.dbPath("state.db")); {

@@ -91,10 +91,9 @@ func (h *Host) checkNextStart(ctx context.Context) error {
 
 // rollBackAfter rolls back, and returns the cause with the outcome.
 func (h *Host) rollBackAfter(ctx context.Context, j *journal, cause error) error {
-	var refusal Refusal
 	if ctx.Err() != nil {
 		cause = errors.New("interrupted")
-	} else if errors.As(cause, &refusal) {
+	} else if refusal, ok := errors.AsType[Refusal](cause); ok {
 		cause = errors.New(string(refusal))
 	}
 	h.say("Rolling back: %v", cause)

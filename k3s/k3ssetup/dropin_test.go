@@ -82,7 +82,7 @@ func TestNewDropIn_RefusesPlainText(t *testing.T) {
 }
 
 func static(link, prefix string) subnets.Address {
-	return subnets.Address{Subnet: subnets.Subnet{Prefix: netip.MustParsePrefix(prefix), Interface: link}}
+	return subnets.Address{Prefix: netip.MustParsePrefix(prefix), Interface: link}
 }
 
 func TestNodeIP_Choice(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 
 	"go.etcd.io/etcd/api/v3/authpb"
@@ -125,12 +126,8 @@ func (s *State) next() *State {
 	n.version++
 	n.revision++
 	n.users, n.roles = make(map[string]user, len(s.users)+1), make(map[string]*authpb.Role, len(s.roles)+1)
-	for name, u := range s.users {
-		n.users[name] = u
-	}
-	for name, r := range s.roles {
-		n.roles[name] = r
-	}
+	maps.Copy(n.users, s.users)
+	maps.Copy(n.roles, s.roles)
 	return &n
 }
 

@@ -17,7 +17,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -27,8 +26,8 @@ import (
 func (a *API) gateway(ctx context.Context) (http.Handler, error) {
 	mux := runtime.NewServeMux(
 		runtime.WithMarshalerOption(runtime.MIMEWildcard, compatErrors{&runtime.HTTPBodyMarshaler{Marshaler: &runtime.JSONPb{
-			MarshalOptions:   protojson.MarshalOptions{UseProtoNames: true},
-			UnmarshalOptions: protojson.UnmarshalOptions{DiscardUnknown: true},
+			UseProtoNames:  true,
+			DiscardUnknown: true,
 		}}}),
 		// The metadata of in-process calls is trusted, so none may come from HTTP headers.
 		runtime.WithIncomingHeaderMatcher(func(string) (string, bool) { return "", false }),

@@ -489,7 +489,7 @@ func TestKine_ClosesWithoutLeavingGoroutines(t *testing.T) {
 	goroutines := func() int {
 		buf := make([]byte, 4<<20)
 		n := 0
-		for _, stack := range strings.Split(string(buf[:runtime.Stack(buf, true)]), "\n\n") {
+		for stack := range strings.SplitSeq(string(buf[:runtime.Stack(buf, true)]), "\n\n") {
 			if strings.Contains(stack, "k3s-io/kine") || strings.Contains(stack, "kine.(*relay)") ||
 				strings.Contains(stack, "kine.(*kine") {
 				n++

@@ -105,10 +105,10 @@ func (a *tableWriter) row(revision int64) Row {
 
 // wrote records a row as the table should return it.
 func (a *tableWriter) wrote(row Row) {
-	h := HistoryRow{LoadedRow: LoadedRow{ID: row.ID, Revision: row.Revision, Key: row.Key,
+	h := HistoryRow{ID: row.ID, Revision: row.Revision, Key: row.Key,
 		Created: row.Created, Deleted: row.Deleted,
 		CreateRevision: row.CreateRevision, CreateID: row.CreateID, PrevID: row.PrevID, Version: row.Version,
-		Lease: row.Lease, TTL: row.TTL, Size: int64(len(row.Value))},
+		Lease: row.Lease, TTL: row.TTL, Size: int64(len(row.Value)),
 		Value: row.Value, OldValue: row.OldValue}
 	a.history[row.ID], a.heads[row.Key] = h, h
 	if row.Created {

@@ -93,8 +93,7 @@ func (r *Reader) with(ctx context.Context, f func(context.Context, *pgx.Conn) er
 		return r.unusable
 	}
 	err := r.pool.With(ctx, f)
-	var refused *pgconn.PgError
-	if errors.As(err, &refused) {
+	if refused, ok := errors.AsType[*pgconn.PgError](err); ok {
 		switch refused.Code {
 		case "42P01", "42703", "3D000": // undefined table, undefined column, no such database
 			return fmt.Errorf("%w: %w", ErrNoTable, err)

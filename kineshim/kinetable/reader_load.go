@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 
@@ -194,15 +195,15 @@ func (l *readerLoad) deliver(each func(LoadedRow) error) (Meta, error) {
 	if compact.id <= l.afterID {
 		rows.compact = compact
 	}
-	for n := len(l.pieces) - 1; n >= 0; n-- {
-		piece := l.pieces[n]
-		for i := len(piece) - 1; i >= 0; i-- {
-			if rows.compact == nil && piece[i].ID > compact.id {
+	for n, piece := range slices.Backward(l.pieces) {
+
+		for _, p := range slices.Backward(piece) {
+			if rows.compact == nil && p.ID > compact.id {
 				if err := rows.takeCompact(compact); err != nil {
 					return Meta{}, err
 				}
 			}
-			if err := rows.take(piece[i], nil); err != nil {
+			if err := rows.take(p, nil); err != nil {
 				return Meta{}, err
 			}
 		}

@@ -307,8 +307,7 @@ func (s *reads) values(ctx context.Context, a *tableWriter, r *Reader) error {
 		got[id] = string(value)
 		return nil
 	})
-	var missing *MissingError
-	if errors.As(err, &missing) {
+	if missing, ok := errors.AsType[*MissingError](err); ok {
 		s.Missing++
 		a.mu.Lock()
 		defer a.mu.Unlock()

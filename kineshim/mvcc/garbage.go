@@ -115,7 +115,7 @@ func (g *collector) key(r *record) bool {
 		}
 		g.since(v)
 		g.after = v.id()
-		o := Outdated{Dead: Dead{Key: g.from, ID: g.after}}
+		o := Outdated{Key: g.from, ID: g.after}
 		if v.dead() {
 			o.SinceID, o.SinceRevision = v.id()+1, v.mod+1
 		}

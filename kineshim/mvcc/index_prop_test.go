@@ -28,7 +28,7 @@ func (w *twin) commit(keys []string, del func(key string) bool, lease int64) {
 	rev := w.nextRev
 	w.nextRev++
 	for _, key := range keys {
-		c := Change{Item: Item{Key: key, ID: w.nextID, Mod: rev}}
+		c := Change{Key: key, ID: w.nextID, Mod: rev}
 		w.nextID++
 		prev, ok := w.m.newest(key, rev)
 		switch {
@@ -185,7 +185,7 @@ func TestIndexAgreesWithModelAtEveryRevision(t *testing.T) {
 				id, rev := w.m.head()
 				id, rev = id+rapid.Int64Range(0, 2).Draw(t, "ids"), rev+rapid.Int64Range(0, 2).Draw(t, "revs")
 				w.x.Advance(id, rev)
-				w.m.append(Change{Item: Item{ID: id, Mod: rev}})
+				w.m.append(Change{ID: id, Mod: rev})
 				w.nextID, w.nextRev = id+1, rev+1
 			},
 			"compact": func(t *rapid.T) {

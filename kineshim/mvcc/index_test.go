@@ -12,11 +12,11 @@ import (
 )
 
 func put(id, rev int64, key string) Change {
-	return Change{Item: Item{Key: key, ID: id, Mod: rev, Create: rev, Version: 1}}
+	return Change{Key: key, ID: id, Mod: rev, Create: rev, Version: 1}
 }
 
 func tombstone(id, rev int64, key string) Change {
-	return Change{Item: Item{Key: key, ID: id, Mod: rev}, Deleted: true}
+	return Change{Key: key, ID: id, Mod: rev, Deleted: true}
 }
 
 func everything() Span { return Span{Open: true} }
@@ -270,7 +270,7 @@ func TestCount_AtAndBeyondLogLimit(t *testing.T) {
 	live := map[string]bool{}
 	var counts []int64 // by revision
 	n := int64(0)
-	for rev := int64(0); rev < changes; rev++ {
+	for rev := range int64(changes) {
 		key := fmt.Sprint(rnd.IntN(keys))
 		if rev > 0 {
 			if live[key] {

@@ -30,7 +30,7 @@ func TestIndex_SizeDoesNotDrift(t *testing.T) {
 			for range r.IntN(20) {
 				n, id := r.IntN(100), x.HeadID()+1
 				key := fmt.Sprint(n, strings.Repeat("k", n))
-				x.Append(Change{Item: Item{Key: key, ID: id, Mod: id, Lease: r.Int64N(2)}, Deleted: r.IntN(3) == 0})
+				x.Append(Change{Key: key, ID: id, Mod: id, Lease: r.Int64N(2), Deleted: r.IntN(3) == 0})
 				keys = append(keys, key)
 			}
 

@@ -30,7 +30,7 @@ type delayed struct {
 }
 
 func openDelayed(t *testing.T, pg *pgtest.Server, database string) *delayed {
-	d := &delayed{fullDisk: fullDisk{testEngine: openTestEngine(t, pg, database)}}
+	d := &delayed{testEngine: openTestEngine(t, pg, database)}
 	d.free.Store(50 << 30)
 	var err error
 	d.sql, err = pgx.Connect(t.Context(), pg.DSN(database))

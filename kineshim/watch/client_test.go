@@ -112,8 +112,7 @@ func created(t *testing.T, w clientv3.WatchChan) int64 {
 func TestClient_ReceivesEventsAndProgress(t *testing.T) {
 	s := newServer(t)
 	c := s.client()
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
+	ctx := t.Context()
 	live := c.Watch(ctx, "a", clientv3.WithPrefix(), clientv3.WithPrevKV(), clientv3.WithCreatedNotify())
 	other := c.Watch(ctx, "b", clientv3.WithCreatedNotify())
 	created(t, live)
@@ -156,8 +155,7 @@ func TestClient_SeesCompactionAndRejection(t *testing.T) {
 		s.publish(put("a", "1"))
 	}
 	s.store.compact(4)
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
+	ctx := t.Context()
 	r := next(t, c.Watch(ctx, "a", clientv3.WithRev(3)))
 	if r.CompactRevision != 4 || r.Err() != rpctypes.ErrCompacted {
 		t.Errorf("got %+v with error %v", r, r.Err())
@@ -175,8 +173,7 @@ func TestClient_ResumesOnNewHub(t *testing.T) {
 	const n = 2000
 	s := newServer(t)
 	c := s.client()
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
+	ctx := t.Context()
 	var watches []clientv3.WatchChan
 	for i := range 6 {
 		opts := []clientv3.OpOption{clientv3.WithPrefix(), clientv3.WithCreatedNotify(), clientv3.WithPrevKV()}
@@ -232,8 +229,7 @@ func TestClose_ClosesStalledStream(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
+	ctx := t.Context()
 	stream, err := pb.NewWatchClient(conn).Watch(ctx)
 	if err != nil {
 		t.Fatal(err)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -206,8 +207,8 @@ func (h *Hub) deliver(g *group) {
 	for _, p := range g.batch {
 		bytes += p.bytes
 	}
-	for i := len(g.members) - 1; i >= 0; i-- {
-		if w := g.members[i]; !w.append(g.batch, bytes) {
+	for _, w := range slices.Backward(g.members) {
+		if !w.append(g.batch, bytes) {
 			h.leave(w)
 		}
 	}

@@ -91,10 +91,8 @@ func (a *API) RemoteServer(conns *grpctls.PeerConns) *grpc.Server {
 func (a *API) control() pb.ControlServer {
 	return controlWithHealth{
 		complete: a.Complete, alarms: a.Alarms, alarmsPart: a.Parts.Alarms,
-		Server: control.Server{
-			Node: a.Agent.Node, Restorer: restorer{endpoint: a.Endpoint, dir: a.Config.DataDir},
-			ClientAddress: a.ClientAddress, SoleMember: a.SoleMember, Enroller: a.Enroller,
-		},
+		Node: a.Agent.Node, Restorer: restorer{endpoint: a.Endpoint, dir: a.Config.DataDir},
+		ClientAddress: a.ClientAddress, SoleMember: a.SoleMember, Enroller: a.Enroller,
 	}
 }
 

@@ -219,9 +219,9 @@ func TestOperatorCertificate_RefusedAtMemberPorts(t *testing.T) {
 	l := transport.NewListener(ln, slog.New(slog.NewTextHandler(&said, nil)))
 	voter := member.Identity{ClusterID: cluster, Name: "a", ServerID: "a-1", Role: record.Data,
 		Founder: "a", Promise: time.Second, Peers: []member.Peer{
-			{Member: record.Member{Name: "a", ServerID: "a-1", Role: record.Data}, Raft: "127.0.0.1:1"},
-			{Member: record.Member{Name: "b", ServerID: "b-1", Role: record.Data}, Raft: "127.0.0.1:2"},
-			{Member: record.Member{Name: "w", ServerID: "w-1", Role: record.Witness}, Raft: "127.0.0.1:3"},
+			{Name: "a", ServerID: "a-1", Role: record.Data, Raft: "127.0.0.1:1"},
+			{Name: "b", ServerID: "b-1", Role: record.Data, Raft: "127.0.0.1:2"},
+			{Name: "w", ServerID: "w-1", Role: record.Witness, Raft: "127.0.0.1:3"},
 		}}
 	raft, err := raftwitness.Open(raftwitness.Config{Dir: t.TempDir(), Identity: voter,
 		Credentials: own, Listener: l, Log: slog.New(slog.DiscardHandler)})

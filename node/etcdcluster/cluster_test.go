@@ -25,7 +25,7 @@ import (
 // idleCluster is a node that has an identity and a configuration, and runs nothing.
 func idleCluster(listen ...string) *Cluster {
 	peer := func(name string, role record.Role) member.Peer {
-		return member.Peer{Member: record.Member{Name: name, ServerID: name + "-1", Role: role}}
+		return member.Peer{Name: name, ServerID: name + "-1", Role: role}
 	}
 	c := &Cluster{
 		PeerURLs: &PeerURLs{ask: func() (string, []string) { return "b-1", []string{"https://192.0.2.11:2379"} }},

@@ -30,7 +30,7 @@ func TestCertificates_NamesTheOverdueOnes(t *testing.T) {
 			t.Errorf("%s: %+v", c.name, f)
 			continue
 		}
-		for _, name := range strings.Split(c.want, "|") {
+		for name := range strings.SplitSeq(c.want, "|") {
 			if !strings.Contains(strings.Join(f.Details, "\n"), name) {
 				t.Errorf("%s: no %q in %q", c.name, name, f.Details)
 			}

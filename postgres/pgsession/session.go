@@ -137,8 +137,7 @@ const CannotConnectNow = "57P03"
 
 // SQLState returns the error's SQLSTATE; "" if it doesn't come from PostgreSQL.
 func SQLState(err error) string {
-	var e *pgconn.PgError
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*pgconn.PgError](err); ok {
 		return e.Code
 	}
 	return ""

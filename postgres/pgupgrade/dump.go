@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 
@@ -154,12 +155,7 @@ func (t *tools) compatibleDump(dump io.Reader) io.Reader {
 }
 
 func isOneOf(line string, all []string) bool {
-	for _, a := range all {
-		if line == a {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(all, line)
 }
 
 // schema returns a digest of pg_dump's output for a database without its rows. snapshot may be "".

@@ -293,7 +293,7 @@ func (p *primary) database(ctx context.Context, name string, statements ...strin
 func (p *primary) leftovers(ctx context.Context) string {
 	p.t.Helper()
 	var all []string
-	for _, database := range strings.Fields(sql(p.t, ctx, p.Server, "postgres", `SELECT string_agg(datname, ' ') `+
+	for database := range strings.FieldsSeq(sql(p.t, ctx, p.Server, "postgres", `SELECT string_agg(datname, ' ') `+
 		`FROM pg_database WHERE datallowconn`)) {
 		if s := sql(p.t, ctx, p.Server, database, `SELECT string_agg(pubname, ' ') FROM pg_publication`); s != "" {
 			all = append(all, database+": publication "+s)

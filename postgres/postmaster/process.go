@@ -98,7 +98,7 @@ func (s *Supervisor) usesDataDir(pid int, program string, dataDir os.FileInfo) b
 		if err != nil {
 			return false
 		}
-		for _, arg := range bytes.Split(cmdline, []byte{0}) {
+		for arg := range bytes.SplitSeq(cmdline, []byte{0}) {
 			if a := string(arg); a == s.cfg.DataDir || a == s.cfg.DataDir+statedir.NewSuffix {
 				return s.sharesDataDir(pid)
 			}

@@ -23,7 +23,7 @@ func TestScrub_ComparesTheEvidenceOfTwoReadings(t *testing.T) {
 	file := fileOf(t, ctx, a, shop.Database, table("large"))
 	none := func(b []byte) []byte { return b }
 	// Any reading that passes withdraws this finding.
-	known := damage.Verdict{{Scope: damage.Applications, Place: damage.Place{File: file}, Evidence: "unreadable 0 0 0"}}
+	known := damage.Verdict{{Scope: damage.Applications, File: file, Evidence: "unreadable 0 0 0"}}
 
 	type outcome struct{ damaged, inconclusive, passed bool }
 	for _, c := range []struct {

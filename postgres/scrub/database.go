@@ -150,7 +150,7 @@ func (c *databaseCheck) addUnlisted(ctx context.Context) {
 		case !pagedFile.MatchString(name):
 			c.checkReadable(ctx, c.db.part("file "+file, file, byRead))
 		case firstFile.MatchString(name) && !c.listed[file] && !unlogged:
-			rel := relation{Relation: tablefiles.Relation{File: file}, Title: "a relation"}
+			rel := relation{File: file, Title: "a relation"}
 			if !c.catalogsRead() && exists(file+"_vm") { // only tables have a visibility map
 				rel.Layout, rel.Title = tablefiles.Heap, "a table"
 			}

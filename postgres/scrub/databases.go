@@ -51,7 +51,7 @@ func (db database) connectable() bool {
 
 // part returns the finding that a check of a file would make. file may be empty.
 func (db database) part(what, file, evidence string) damage.Finding {
-	f := damage.Finding{Scope: db.scope(), What: what, Place: damage.Place{File: file}, Evidence: evidence}
+	f := damage.Finding{Scope: db.scope(), What: what, File: file, Evidence: evidence}
 	if !isShared(file) {
 		f.Database = db.Name
 		f.What += " in database " + db.Name

@@ -25,7 +25,7 @@ var ErrInconclusive = errInconclusive
 // and before the second reading's first.
 func (s *Scrubber) ScrubTable(ctx context.Context, file string, known damage.Verdict, between func()) damage.Report {
 	return s.newRun(damage.Request{Known: known}).complete(ctx, func(r *run, ctx context.Context) {
-		inFile := damage.Finding{Place: damage.Place{File: file}}
+		inFile := damage.Finding{File: file}
 		db := r.databases[slices.IndexFunc(r.databases, func(db database) bool { return db.has(inFile) })]
 		c := r.openDatabase(ctx, db)
 

@@ -54,7 +54,7 @@ func (r *run) sizeOf(db database) (bytes uint64) {
 
 // sharedPart returns the finding that a check of a file outside the databases would make.
 func sharedPart(file, evidence string) damage.Finding {
-	return damage.Finding{Scope: damage.Files, What: "file " + file, Place: damage.Place{File: file}, Evidence: evidence}
+	return damage.Finding{Scope: damage.Files, What: "file " + file, File: file, Evidence: evidence}
 }
 
 // checkSharedFiles reads what belongs to no database, except the WAL.

@@ -69,7 +69,7 @@ type run struct {
 }
 
 func (s *Scrubber) newRun(req damage.Request) *run {
-	return &run{Scrubber: s, covers: req.Covers, results: results{known: req.Known}, throttle: newThrottle(req)}
+	return &run{Scrubber: s, covers: req.Covers, known: req.Known, throttle: newThrottle(req)}
 }
 
 // complete runs a check, and returns its report. If the check is cut short, all that it covers is

@@ -182,7 +182,7 @@ func (f *Bootstrap) Admit(q Request, key []byte, from string, now time.Time) (jo
 // peer is the joiner as a member.
 func (q Request) peer(role record.Role, serverID string) member.Peer {
 	return member.Peer{
-		Member: record.Member{Name: q.Name, Role: role, ServerID: serverID}, Raft: q.Raft, Peer: q.Peer, Postgres: q.Postgres,
+		Name: q.Name, Role: role, ServerID: serverID, Raft: q.Raft, Peer: q.Peer, Postgres: q.Postgres,
 	}
 }
 

@@ -14,7 +14,7 @@ var noon = time.Date(2026, 11, 30, 12, 0, 0, 0, time.UTC)
 func founding(t *testing.T) (f *Bootstrap, data, witness Token) {
 	t.Helper()
 	f = New("00112233445566ff", 500*time.Millisecond, member.Peer{
-		Member: record.Member{Name: "a", ServerID: "a-1", Role: record.Data}, Raft: "10.0.0.1:2384", Peer: "10.0.0.1:2383",
+		Name: "a", ServerID: "a-1", Role: record.Data, Raft: "10.0.0.1:2384", Peer: "10.0.0.1:2383",
 		Postgres: "10.0.0.1:5433",
 	})
 	return f, invite(t, f, record.Data), invite(t, f, record.Witness)

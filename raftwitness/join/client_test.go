@@ -55,7 +55,7 @@ func newFounder(t *testing.T) *founder {
 	}
 	f.listen(t, cluster)
 	list := New(cluster, 500*time.Millisecond, member.Peer{
-		Member: record.Member{Name: "a", ServerID: "a-1", Role: record.Data}, Raft: f.address, Peer: "127.0.0.1:2",
+		Name: "a", ServerID: "a-1", Role: record.Data, Raft: f.address, Peer: "127.0.0.1:2",
 		Postgres: "127.0.0.1:3",
 	})
 	now := time.Now()

@@ -70,7 +70,7 @@ func (s *stranger) RemoteAddr() net.Addr        { return &net.TCPAddr{IP: net.IP
 func FuzzServe(f *testing.F) {
 	store := Store{Dir: f.TempDir()}
 	list := New("0123456789abcdef",
-		time.Second, member.Peer{Member: record.Member{Name: "a", ServerID: "a-1", Role: record.Data}, Raft: "10.0.0.1:1"})
+		time.Second, member.Peer{Name: "a", ServerID: "a-1", Role: record.Data, Raft: "10.0.0.1:1"})
 	for _, role := range list.Missing() {
 		if _, err := list.Invite(role, [32]byte{1}, 100*365*24*time.Hour, time.Now()); err != nil {
 			f.Fatal(err)

@@ -16,9 +16,8 @@ func (f *Bootstrap) ReserveRemoteWitness(name, address string) error {
 		return fmt.Errorf("cluster %s is complete. To move its witness, see shimctl witness replace --help", f.Cluster)
 	}
 
-	p := member.Peer{Raft: address, Member: record.Member{
-		Name: name, Role: record.Witness, ServerID: member.NewRemoteServerID(name), Address: address,
-	}}
+	p := member.Peer{Raft: address,
+		Name: name, Role: record.Witness, ServerID: member.NewRemoteServerID(name), Address: address}
 	for _, server := range f.Peers() {
 		switch {
 		case server.Role == record.Witness:

@@ -107,8 +107,8 @@ func (r *Replacements) Invite(cluster string, m record.Member, terms Terms, addr
 		Expires: now.Add(min(validFor, MaxValidFor)).UTC().Truncate(time.Second), Addresses: []string{address},
 	}
 	s.Pending[m.Name] = &replacement{
-		Invitation: Invitation{Role: m.Role, Secret: hash(t.Secret[:]), Expires: t.Expires},
-		Terms:      terms, ServerIDs: []string{m.ServerID},
+		Role: m.Role, Secret: hash(t.Secret[:]), Expires: t.Expires,
+		Terms: terms, ServerIDs: []string{m.ServerID},
 	}
 	return t, s.save(r.Dir)
 }

@@ -28,7 +28,7 @@ type replacing struct {
 }
 
 func dataNodeAt(name, host string) member.Peer {
-	return member.Peer{Member: record.Member{Name: name, Role: record.Data, ServerID: name + "-1"},
+	return member.Peer{Name: name, Role: record.Data, ServerID: name + "-1",
 		Raft: host + ":1", Peer: host + ":2", Postgres: host + ":3"}
 }
 
@@ -156,7 +156,7 @@ func TestReplacements_Refusals(t *testing.T) {
 
 func TestCompleteMembers_AppliesMovesUnlessConfigured(t *testing.T) {
 	at := func(host string) config.Member { return Addresses([]member.Peer{dataNodeAt("b", host)})["b"] }
-	witness := member.Peer{Member: record.Member{Name: "w", Role: record.Witness}, Raft: "192.0.2.9:1"}
+	witness := member.Peer{Name: "w", Role: record.Witness, Raft: "192.0.2.9:1"}
 	id := member.Identity{Peers: []member.Peer{dataNodeAt("a", "192.0.2.1"), dataNodeAt("b", "192.0.2.2"), witness}}
 	dir := t.TempDir()
 	for _, m := range []Move{{"b", at("192.0.2.2"), at("192.0.2.3")}, {"b", at("192.0.2.3"), at("192.0.2.4")}} {

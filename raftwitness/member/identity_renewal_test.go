@@ -64,15 +64,15 @@ func TestIdentityIsReplacedOnlyByALaterOne(t *testing.T) {
 
 func TestAllAddressesOfADataNodeMoveTogether(t *testing.T) {
 	b := Peer{
-		Member: record.Member{Name: "b", Role: record.Data}, Raft: "192.168.1.11:2384", Peer: "192.168.1.11:2383",
+		Name: "b", Role: record.Data, Raft: "192.168.1.11:2384", Peer: "192.168.1.11:2383",
 		Postgres: "db.lan:5433",
 	}
 	ids := Found("a", time.Second, []Peer{
 		{
-			Member: record.Member{Name: "a", Role: record.Data}, Raft: "192.168.1.10:2384", Peer: "192.168.1.10:2383",
+			Name: "a", Role: record.Data, Raft: "192.168.1.10:2384", Peer: "192.168.1.10:2383",
 			Postgres: "192.168.1.10:5433",
 		},
-		b, {Member: record.Member{Name: "w", Role: record.Witness}, Raft: "192.168.1.12:2384"},
+		b, {Name: "w", Role: record.Witness, Raft: "192.168.1.12:2384"},
 	})
 	r := record.Record{ClusterID: ids[0].ClusterID, Primary: "a", Members: ids[0].Members()}
 	for _, c := range []struct{ address, raft, peer, postgres string }{

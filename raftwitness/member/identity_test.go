@@ -19,9 +19,9 @@ import (
 func testIdentities() map[string]Identity {
 	ids := map[string]Identity{}
 	for _, id := range Found("a", time.Second, []Peer{
-		{Member: record.Member{Name: "a", Role: record.Data}, Raft: "h1:1"},
-		{Member: record.Member{Name: "b", Role: record.Data}, Raft: "h2:1"},
-		{Member: record.Member{Name: "w", Role: record.Witness}, Raft: "h3:1"},
+		{Name: "a", Role: record.Data, Raft: "h1:1"},
+		{Name: "b", Role: record.Data, Raft: "h2:1"},
+		{Name: "w", Role: record.Witness, Raft: "h3:1"},
 	}) {
 		ids[id.Name] = id
 	}
@@ -142,7 +142,7 @@ func TestPeersAndMembers(t *testing.T) {
 
 func TestFound_CreatesReadableEnrollments(t *testing.T) {
 	member := func(name string, role record.Role) Peer {
-		return Peer{Member: record.Member{Name: name, Role: role}, Raft: name + ".example:7001"}
+		return Peer{Name: name, Role: role, Raft: name + ".example:7001"}
 	}
 	ids := Found("a", time.Second, []Peer{member("a", record.Data), member("b", record.Data), member("w", record.Witness)})
 	if len(ids) != 3 {

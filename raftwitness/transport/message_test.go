@@ -17,8 +17,8 @@ func TestHellosAreShortEnoughForTheFirstVersion(t *testing.T) {
 	id, name := strings.Repeat("f", 16), strings.Repeat("n", 63)+"-12345678"
 	const most = 1<<64 - 1
 	c := incarnation.Claim{Log: id, Run: most, Nonce: id, Term: most, Index: most, Version: strings.Repeat("v", 64),
-		Level:   1<<32 - 1,
-		Lineage: member.Lineage{Generation: most, GenerationID: name, Incarnation: most, Epoch: most}}
+		Level:      1<<32 - 1,
+		Generation: most, GenerationID: name, Incarnation: most, Epoch: most}
 	for what, v := range map[string]any{
 		"hello":         hello{Cluster: id, From: name, To: name, Promise: 1<<63 - 1, Claim: c},
 		"renewal":       hello{Cluster: id, From: name, To: name, Promise: 1<<63 - 1, Claim: c, Renew: make([]byte, 500)},
@@ -39,11 +39,11 @@ func TestLongestHelloIsRead(t *testing.T) {
 	long := func(n int) string { return strings.Repeat("x", n) }
 	server, nonce, most := long(63+9), long(16), uint64(math.MaxUint64)
 	s := &incarnation.Statement{
-		Known: incarnation.Known{Log: nonce, Run: most, Nonce: nonce, Term: most, Index: most}, Rival: nonce, Seal: long(32),
+		Log: nonce, Run: most, Nonce: nonce, Term: most, Index: most, Rival: nonce, Seal: long(32),
 	}
 	c := incarnation.Claim{
 		Log: nonce, Run: most, Nonce: nonce, Term: most, Index: most, Version: long(64), Level: math.MaxUint32, Void: true,
-		Lineage: member.Lineage{Generation: most, GenerationID: server, Incarnation: most, Epoch: most},
+		Generation: most, GenerationID: server, Incarnation: most, Epoch: most,
 	}
 	stated := c
 	stated.Statement = s
@@ -69,10 +69,10 @@ func TestFitted_KeepsComparisonsExceptBesideLargeMessages(t *testing.T) {
 	run := incarnation.RunID{Log: nonce, Run: most, Nonce: nonce}
 	claim := incarnation.Claim{
 		Log: nonce, Run: most, Nonce: nonce, Term: most, Index: most, Version: long(64), Level: math.MaxUint32,
-		Statement: &incarnation.Statement{Known: incarnation.Known{Log: nonce, Run: most, Nonce: nonce}, Seal: long(32)},
+		Statement: &incarnation.Statement{Log: nonce, Run: most, Nonce: nonce, Seal: long(32)},
 		Witnesses: map[string]incarnation.RunID{server: run}, SplitFrom: []string{server, server},
-		History: record.Mark{Generation: server, Index: most, Epoch: most, Event: nonce},
-		Lineage: member.Lineage{Generation: most, GenerationID: server, Incarnation: most, Epoch: most},
+		History:    record.Mark{Generation: server, Index: most, Epoch: most, Event: nonce},
+		Generation: most, GenerationID: server, Incarnation: most, Epoch: most,
 	}
 
 	connect := hello{Cluster: member.NewClusterID(), From: server, To: server, Claim: claim}.fitted()

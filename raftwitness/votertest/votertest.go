@@ -52,7 +52,7 @@ func Identities(promise time.Duration, address map[string]string) map[string]mem
 		if name == "w" {
 			role = record.Witness
 		}
-		peers = append(peers, member.Peer{Member: record.Member{Name: name, Role: role}, Raft: address[name]})
+		peers = append(peers, member.Peer{Name: name, Role: role, Raft: address[name]})
 	}
 	ids := map[string]member.Identity{}
 	for _, id := range member.Found("a", promise, peers) {

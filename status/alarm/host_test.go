@@ -119,10 +119,10 @@ func TestHost_ChannelsThatTheServersLackHearOfAnOutageOnce(t *testing.T) {
 	witness.cfg.UsesHostChannels = func() bool { return true }
 
 	var got []string
-	office := &target{sender: sender{name: "office", send: func(_ context.Context, m Message) error {
+	office := &target{name: "office", send: func(_ context.Context, m Message) error {
 		got = append(got, fmt.Sprintf("%s %s", m.Kind, m.State))
 		return nil
-	}}}
+	}}
 	witness.targets = append(witness.targets, office)
 	witness.load(w.now)
 	office.id = "office"

@@ -368,10 +368,10 @@ func TestNotifier_SimultaneousChecksDoNotLivelock(t *testing.T) {
 					return []Other{NewOther(record.Member{Name: other, Role: record.Data}, true, answer)}
 				},
 			})
-			all[name].targets = []*target{{sender: sender{name: "mail", send: func(context.Context, Message) error {
+			all[name].targets = []*target{{name: "mail", send: func(context.Context, Message) error {
 				reported.Add(1)
 				return nil
-			}}}}
+			}}}
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"kineshim/internal/config"
 	"kineshim/testkit/surface"
 )
 
@@ -33,7 +32,7 @@ func kindsAndStates() (items []string) {
 // webhookInput lists what a plain webhook receives.
 func webhookInput(t *testing.T, msg Message) []string {
 	server, got := listen(t, http.StatusOK)
-	if err := (webhook{AlarmWebhook: config.AlarmWebhook{URL: server.URL}}).send(t.Context(), msg); err != nil {
+	if err := (webhook{URL: server.URL}).send(t.Context(), msg); err != nil {
 		t.Fatal(err)
 	}
 	body, err := json.Marshal(got.body)

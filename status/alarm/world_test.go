@@ -82,7 +82,7 @@ func (s *simulated) start(file string) {
 		Fetch: s.fetch, Settings: s.settings, Log: slog.New(slog.DiscardHandler)})
 	s.collector = &health.Collector{Self: s.self.Name}
 	if s.alarms {
-		s.targets = []*target{{sender: sender{name: "mail", send: s.deliver}}}
+		s.targets = []*target{{name: "mail", send: s.deliver}}
 	}
 	s.others = nil
 	s.journal.load(s.cluster, s.world.now)

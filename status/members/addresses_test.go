@@ -27,8 +27,8 @@ func TestListening_IgnoresVirtualAddresses(t *testing.T) {
 
 func TestMoved_PrintsValidYAMLAndKeepsADirectCable(t *testing.T) {
 	peer := member.Peer{
-		Member: record.Member{Name: "node2", Role: record.Data},
-		Raft:   "[2001:db8::2]:2384", Peer: "[2001:db8::2]:2383", Postgres: "192.0.2.2:5433",
+		Name: "node2", Role: record.Data,
+		Raft: "[2001:db8::2]:2384", Peer: "[2001:db8::2]:2383", Postgres: "192.0.2.2:5433",
 	}
 	c := moved(raftwitness.Move{Name: peer.Name, From: netip.MustParseAddr("2001:db8::9"), Known: peer.Raft}, peer)
 	_, entry, _ := strings.Cut(c.Remedy[1], "members:")

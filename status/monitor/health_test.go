@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-func lag(n uint64) *uint64 { return &n }
+//go:fix inline
+func lag(n uint64) *uint64 { return new(n) }
 
 // The nodes that load balancers ask.
 var (
@@ -18,7 +19,7 @@ var (
 	closedPrimary = Health{Node: "a", Role: "primary", Primary: "a", Epoch: 3,
 		Mode: "paired", Gate: "no contact to a majority"}
 	healthyStandby = Health{Node: "b", Role: "standby", Primary: "a", Epoch: 3, Mode: "paired", Armed: true,
-		Forwards: true, Streaming: true, LagBytes: lag(2048), Gate: "standby"}
+		Forwards: true, Streaming: true, LagBytes: new(uint64(2048)), Gate: "standby"}
 	strayStandby = Health{Node: "b", Role: "standby", Primary: "a", Epoch: 3,
 		Mode: "solo", Forwards: true, Gate: "standby"}
 	orphan = Health{Node: "b", Role: "standby", Primary: "a", Epoch: 3,

@@ -69,7 +69,7 @@ func New(parent, witness string) (*Site, error) {
 
 	peers := []member.Peer{
 		s.server("a", "23841"), s.server("b", "23842"),
-		{Member: record.Member{Name: "w", ServerID: member.NewRemoteServerID("w"), Role: record.Witness}, Raft: witness},
+		{Name: "w", ServerID: member.NewRemoteServerID("w"), Role: record.Witness, Raft: witness},
 	}
 	for _, p := range peers {
 		id := member.Identity{
@@ -84,8 +84,8 @@ func New(parent, witness string) (*Site, error) {
 
 func (s *Site) server(name, port string) member.Peer {
 	return member.Peer{
-		Member: record.Member{Name: name, ServerID: member.NewServerID(name), Role: record.Data},
-		Raft:   net.JoinHostPort(s.host.String(), port),
+		Name: name, ServerID: member.NewServerID(name), Role: record.Data,
+		Raft: net.JoinHostPort(s.host.String(), port),
 	}
 }
 

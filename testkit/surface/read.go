@@ -129,8 +129,8 @@ func fields(path, tag string, t reflect.Type) (items []string) {
 	case reflect.Map:
 		return fields(join(path, "*"), tag, t.Elem())
 	case reflect.Struct:
-		for i := range t.NumField() {
-			if f := t.Field(i); f.Type != reflect.PointerTo(t) { // otherwise it would recurse forever
+		for f := range t.Fields() {
+			if f.Type != reflect.PointerTo(t) { // otherwise it would recurse forever
 				items = append(items, field(path, tag, f)...)
 			}
 		}

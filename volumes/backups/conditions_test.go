@@ -30,7 +30,7 @@ func backedUpOnNode2(t *testing.T, names ...string) (Server, State) {
 		v := volumes.Volume{Claim: claim(name), Server: "node2", Path: filepath.Join(storage, "shop", name),
 			PVC: &core.PersistentVolumeClaim{}, PV: &core.PersistentVolume{}}
 		st.Volumes = append(st.Volumes, v)
-		st.Known.Add(volumes.Backup{Claim: v.Claim, Source: volumes.Source{Path: v.Path}, Time: st.Now}.Entry())
+		st.Known.Add(volumes.Backup{Claim: v.Claim, Path: v.Path, Time: st.Now}.Entry())
 	}
 	return s, st
 }
@@ -83,7 +83,7 @@ func TestTargetDisk_CountsReserveHolesAndInodes(t *testing.T) {
 		"sparse, old restic": {backup: volumes.Backup{Bytes: 900, DiskBytes: 10}},
 		"many files":         {backup: volumes.Backup{Files: 900}},
 	} {
-		d := targetDisk{Disk: volumes.Disk{Usage: usage}, backups: []volumes.Backup{c.backup}}
+		d := targetDisk{Usage: usage, backups: []volumes.Backup{c.backup}}
 		if got := d.shortage(func() bool { return c.keepsHoles }); (got == "") != c.fits {
 			t.Errorf("%s: shortage() = %q, want it to fit: %t", name, got, c.fits)
 		}

@@ -21,7 +21,7 @@ const keepMoves = 36 * time.Hour
 // startMove serves the other server's request for this one's volumes, if there is one.
 func (r *scheduler) startMove(ctx context.Context) {
 	source := transfer.Source{
-		Key:  transfer.Key{KV: r.KV, Source: r.Host.Server, Poll: transfer.DefaultPoll},
+		KV: r.KV, Source: r.Host.Server, Poll: transfer.DefaultPoll,
 		Host: r.Host, Kube: r.Kube, Upload: r.uploadForMove, HaveProcesses: haveProcesses,
 	}
 

@@ -33,7 +33,7 @@ func TestServer_DueAndOld(t *testing.T) {
 		"short interval": {backup: 5 * time.Minute, attempt: 5 * time.Minute, interval: "5m", due: true},
 	} {
 		s := Server{Host: volumes.Host{StateDir: t.TempDir()}}
-		v := volumes.Volume{Claim: volumes.Claim{UID: "1"}, PVC: &core.PersistentVolumeClaim{}, PV: &core.PersistentVolume{}}
+		v := volumes.Volume{UID: "1", PVC: &core.PersistentVolumeClaim{}, PV: &core.PersistentVolume{}}
 		v.PVC.Annotations = map[string]string{volumes.IntervalAnnotation: c.interval}
 		st := State{Now: time.Now()}
 		var e volumes.Entry

@@ -98,7 +98,7 @@ func (v *view) attributes(f *file) fuse.Attr {
 		// Inode numbers repeat in btrfs subvolumes, and would look like hard links.
 		Ino:  f.stat.Ino ^ bits.Reverse64(f.stat.Dev^v.scan.root.stat.Dev),
 		Size: uint64(f.stat.Size), Blocks: uint64(f.stat.Blocks), Mode: f.stat.Mode, Nlink: uint32(f.stat.Nlink),
-		Owner: fuse.Owner{Uid: f.stat.Uid, Gid: f.stat.Gid}, Rdev: uint32(f.stat.Rdev),
+		Uid: f.stat.Uid, Gid: f.stat.Gid, Rdev: uint32(f.stat.Rdev),
 	}
 	mtime := time.Unix(f.stat.Mtim.Unix())
 	ctime := f.ctime()

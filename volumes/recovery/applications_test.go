@@ -40,7 +40,7 @@ func (f *facts) removeWeb() core.PodTemplateSpec {
 // leaveOnlyDeployment replaces the web pod with a Deployment that has no pod at the moment.
 func leaveOnlyDeployment(replicas int32) func(*facts) {
 	return func(f *facts) {
-		f.cluster.Deployments = []apps.Deployment{{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"},
+		f.cluster.Deployments = []apps.Deployment{{Namespace: "shop", Name: "web",
 			Spec: apps.DeploymentSpec{Replicas: &replicas, Template: f.removeWeb()}}}
 	}
 }
@@ -48,10 +48,10 @@ func leaveOnlyDeployment(replicas int32) func(*facts) {
 // leaveOnlyStatefulSet is the same for a StatefulSet, whose claim media is that of its replica 3.
 func leaveOnlyStatefulSet(start, replicas int32) func(*facts) {
 	return func(f *facts) {
-		set := apps.StatefulSet{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"}}
+		set := apps.StatefulSet{Namespace: "shop", Name: "web"}
 		set.Spec = apps.StatefulSetSpec{Replicas: &replicas, Template: f.removeWeb(),
 			Ordinals:             &apps.StatefulSetOrdinals{Start: start},
-			VolumeClaimTemplates: []core.PersistentVolumeClaim{{ObjectMeta: metav1.ObjectMeta{Name: "media"}}}}
+			VolumeClaimTemplates: []core.PersistentVolumeClaim{{Name: "media"}}}
 		set.Spec.Template.Spec.Volumes = nil
 
 		f.cluster.StatefulSets = []apps.StatefulSet{set}

@@ -82,7 +82,7 @@ func newStage(t *testing.T) *stage {
 
 func localPV(claim *core.PersistentVolumeClaim, dir string) *core.PersistentVolume {
 	onNode1 := core.NodeSelectorRequirement{Key: core.LabelHostname, Operator: "In", Values: []string{"node1"}}
-	return &core.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: claim.Name}, Spec: core.PersistentVolumeSpec{
+	return &core.PersistentVolume{Name: claim.Name, Spec: core.PersistentVolumeSpec{
 		ClaimRef:               &core.ObjectReference{UID: claim.UID},
 		PersistentVolumeSource: core.PersistentVolumeSource{Local: &core.LocalVolumeSource{Path: dir}},
 		NodeAffinity: &core.VolumeNodeAffinity{Required: &core.NodeSelector{
@@ -130,12 +130,12 @@ func (s *stage) Range(_ context.Context, r *etcdserverpb.RangeRequest, _ ...grpc
 
 func (s *stage) open(context.Context) (Destination, error) {
 	s.note("")
-	d := Destination{Backups: s.lastBackups(candidate{claims: s.volumes}), Close: func() error { return nil }}
-	d.Out = io.Discard
-	d.Extract = func(ctx context.Context, b volumes.Backup, _ string) error {
-		s.note(b.Name)
-		return s.extract(ctx, b.Name)
-	}
+	d := Destination{Backups: s.lastBackups(candidate{claims: s.volumes}), Close: func() error { return nil },
+		Out: io.Discard,
+		Extract: func(ctx context.Context, b volumes.Backup, _ string) error {
+			s.note(b.Name)
+			return s.extract(ctx, b.Name)
+		}}
 	return d, s.openErr
 }
 

@@ -158,8 +158,8 @@ func (s *site) cluster() *rules.Cluster {
 }
 
 func (s *site) node(name string) core.Node {
-	n := core.Node{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{core.LabelHostname: name},
-		Annotations: map[string]string{rules.ServerAnnotation: name}}}
+	n := core.Node{Name: name, Labels: map[string]string{core.LabelHostname: name},
+		Annotations: map[string]string{rules.ServerAnnotation: name}}
 	n.Status.Images = []core.ContainerImage{{Names: []string{"docker.io/library/web:1"}}}
 
 	if name == "node2" || s.silent == 0 {
@@ -172,8 +172,8 @@ func (s *site) node(name string) core.Node {
 }
 
 func (one *tenant) pod() core.Pod {
-	p := core.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: one.name + "-0",
-		OwnerReferences: []metav1.OwnerReference{{Kind: "StatefulSet", Name: one.name, Controller: new(true)}}}}
+	p := core.Pod{Namespace: "shop", Name: one.name + "-0",
+		OwnerReferences: []metav1.OwnerReference{{Kind: "StatefulSet", Name: one.name, Controller: new(true)}}}
 	container := core.Container{Image: "web:1"}
 
 	switch one.trouble {
@@ -184,7 +184,7 @@ func (one *tenant) pod() core.Pod {
 	}
 
 	if one.writesNFS {
-		p.Spec.Volumes = []core.Volume{{Name: "nas", VolumeSource: core.VolumeSource{NFS: &core.NFSVolumeSource{}}}}
+		p.Spec.Volumes = []core.Volume{{Name: "nas", NFS: &core.NFSVolumeSource{}}}
 		container.VolumeMounts = []core.VolumeMount{{Name: "nas"}}
 	}
 	if one.isExclusive {
@@ -198,11 +198,11 @@ func (one *tenant) pod() core.Pod {
 func (s *site) addClaim(c *rules.Cluster, p *core.Pod, name, acceptedLoss string) {
 	p.Spec.Volumes = append(p.Spec.Volumes, core.Volume{Name: name, VolumeSource: claimOf(name)})
 
-	claim := core.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, UID: types.UID(name),
-		Annotations: map[string]string{volumes.RecoverAnnotation: acceptedLoss}}}
+	claim := core.PersistentVolumeClaim{Namespace: "shop", Name: name, UID: types.UID(name),
+		Annotations: map[string]string{volumes.RecoverAnnotation: acceptedLoss}}
 	claim.Spec.VolumeName = name
 
-	pv := core.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: name}}
+	pv := core.PersistentVolume{Name: name}
 	pv.Spec.ClaimRef = &core.ObjectReference{UID: claim.UID}
 	pv.Spec.Local = &core.LocalVolumeSource{Path: filepath.Join(s.storage(), name)}
 	pv.Spec.NodeAffinity = &core.VolumeNodeAffinity{Required: &core.NodeSelector{
@@ -216,9 +216,9 @@ func (s *site) addClaim(c *rules.Cluster, p *core.Pod, name, acceptedLoss string
 func (s *site) catalog() volumes.Catalog {
 	all := volumes.Catalog{}
 	for _, one := range s.tenants {
-		b := volumes.Backup{ID: one.name, Claim: volumes.Claim{Namespace: "shop", Name: one.name, UID: one.name},
+		b := volumes.Backup{ID: one.name, Namespace: "shop", Name: one.name, UID: one.name,
 			Time: one.backedUp, Moment: 1, Files: 1,
-			Source: volumes.Source{Server: "node1", Path: filepath.Join(s.storage(), one.name), Generation: 1}}
+			Server: "node1", Path: filepath.Join(s.storage(), one.name), Generation: 1}
 		if one.trouble == tooLarge {
 			b.Bytes = 1 << 60
 		}

@@ -11,7 +11,6 @@ import (
 
 	"kineshim/internal/health"
 	"kineshim/volumes"
-	"kineshim/workloads/rules"
 )
 
 // expectForecast checks the only tenant's. An obstacle must contain want, and "" stands for a promise.
@@ -143,7 +142,7 @@ func TestRecovered_KeepsTheLatestInALongList(t *testing.T) {
 	var all []volumes.Volume
 	known := volumes.Catalog{}
 	for i := range 30 {
-		v := volumes.Volume{Claim: volumes.Claim{Namespace: "shop", Name: fmt.Sprint("data", i), UID: fmt.Sprint(i)}}
+		v := volumes.Volume{Namespace: "shop", Name: fmt.Sprint("data", i), UID: fmt.Sprint(i)}
 		at := time.Now().Add(time.Duration(i-30) * time.Minute)
 		all = append(all, v)
 		known[v.UID] = volumes.Entry{Source: volumes.Source{Server: "node2"}, Origin: volumes.Origin{At: at, LastAlive: at}}
@@ -159,7 +158,7 @@ func TestWatch_PromisesARecoveryDespiteARemark(t *testing.T) {
 	s := newSite(t, "wiki")
 	r := s.recoverer()
 	r.addToForecast(facts{}, candidate{
-		Recovery: rules.Recovery{Workloads: []string{"shop/wiki"}}, remarks: []string{"one", "two"},
+		Workloads: []string{"shop/wiki"}, remarks: []string{"one", "two"},
 	})
 
 	want := []health.Recovery{{Application: "shop/wiki", Remark: "one; two"}}

@@ -74,8 +74,8 @@ func wantedPods(workload metav1.ObjectMeta, replicas *int32) int {
 
 func podFrom(namespace string, template core.PodTemplateSpec) core.Pod {
 	return core.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Labels: template.Labels},
-		Spec:       core.PodSpec{Volumes: slices.Clone(template.Spec.Volumes)},
+		Namespace: namespace, Labels: template.Labels,
+		Spec: core.PodSpec{Volumes: slices.Clone(template.Spec.Volumes)},
 	}
 }
 

@@ -33,11 +33,11 @@ func recoverable() *facts {
 
 	for _, name := range []string{"data", "media"} {
 		f.mount(name, claimOf(name))
-		v := volumes.Volume{Claim: volumes.Claim{Namespace: "shop", Name: name, UID: name}, Server: "node1",
+		v := volumes.Volume{Namespace: "shop", Name: name, UID: name, Server: "node1",
 			PVC: new(core.PersistentVolumeClaim)}
 		v.PVC.Annotations = map[string]string{volumes.RecoverAnnotation: "15m"}
 		f.volumes = append(f.volumes, v)
-		f.catalog.Add(volumes.Backup{ID: name, Claim: v.Claim, Source: volumes.Source{Server: "node1", Generation: 1},
+		f.catalog.Add(volumes.Backup{ID: name, Claim: v.Claim, Server: "node1", Generation: 1,
 			Time: lostAt.Add(-15 * time.Minute), Moment: 1}.Entry())
 	}
 	return f

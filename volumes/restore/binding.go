@@ -65,7 +65,7 @@ func (o *operation) bind(ctx context.Context, it *Item) error {
 	node := o.plan.node
 	old := it.PV.DeepCopy()
 	pv := core.PersistentVolume{TypeMeta: old.TypeMeta, Spec: old.Spec,
-		ObjectMeta: metav1.ObjectMeta{Name: old.Name, Labels: old.Labels, Annotations: old.Annotations}}
+		Name: old.Name, Labels: old.Labels, Annotations: old.Annotations}
 	metav1.SetMetaDataAnnotation(&pv.ObjectMeta, replacesAnnotation, string(old.UID))
 	if pv.Annotations[provisionerNodeAnnotation] != "" {
 		pv.Annotations[provisionerNodeAnnotation] = node.Name

@@ -26,7 +26,7 @@ const (
 func (o *operation) stopAndFetch(ctx context.Context, app Application) error {
 	remote := app.remote()
 	source := &transfer.Target{
-		Key: transfer.Key{KV: o.KV, Source: remote[0].Holder, Poll: o.Poll}, Progress: o.Uploading,
+		KV: o.KV, Source: remote[0].Holder, Poll: o.Poll, Progress: o.Uploading,
 	}
 	err := o.fetchFrom(ctx, source, app)
 

@@ -195,9 +195,8 @@ func TestMove_RefusesBeforeStoppingAnything(t *testing.T) {
 }
 
 func (p *pair) addHostPath(path string, kind core.HostPathType) {
-	p.pod.Spec.Volumes = append(p.pod.Spec.Volumes, core.Volume{VolumeSource: core.VolumeSource{
-		HostPath: &core.HostPathVolumeSource{Path: path, Type: &kind},
-	}})
+	p.pod.Spec.Volumes = append(p.pod.Spec.Volumes, core.Volume{
+		HostPath: &core.HostPathVolumeSource{Path: path, Type: &kind}})
 }
 
 // movedCopies returns Moved for each of node1's leftovers.
@@ -424,17 +423,17 @@ func TestMove_Scenarios(t *testing.T) {
 
 func TestObstacle_AntiAffinityOfReplicas(t *testing.T) {
 	labels := map[string]string{"app": "db"}
-	pod := core.Pod{ObjectMeta: metav1.ObjectMeta{UID: "0", Labels: labels}}
+	pod := core.Pod{UID: "0", Labels: labels}
 	pod.Spec.Affinity = &core.Affinity{PodAntiAffinity: &core.PodAntiAffinity{
 		RequiredDuringSchedulingIgnoredDuringExecution: []core.PodAffinityTerm{
 			{TopologyKey: core.LabelHostname, LabelSelector: &metav1.LabelSelector{MatchLabels: labels}},
 		},
 	}}
-	node := core.Node{ObjectMeta: metav1.ObjectMeta{Name: "node2", Labels: map[string]string{core.LabelHostname: "node2"}}}
+	node := core.Node{Name: "node2", Labels: map[string]string{core.LabelHostname: "node2"}}
 	node.Status.Conditions = []core.NodeCondition{{Type: core.NodeReady, Status: core.ConditionTrue}}
 
 	for app, want := range map[string]bool{"db": true, "web": false} {
-		other := core.Pod{ObjectMeta: metav1.ObjectMeta{UID: "1", Labels: map[string]string{"app": app}}}
+		other := core.Pod{UID: "1", Labels: map[string]string{"app": app}}
 		other.Spec.NodeName = node.Name
 
 		if got := (cluster{node: node, pods: []core.Pod{other}}).obstacle(pod, ""); (got != "") != want {

@@ -115,8 +115,8 @@ func (r *release) members() []*component {
 func (c *component) template() (t core.PodTemplateSpec) {
 	t.Labels = map[string]string{"app.kubernetes.io/instance": "cloud", apps.DefaultDeploymentUniqueLabelKey: "1"}
 	t.Spec.Containers = []core.Container{{Image: c.image}}
-	t.Spec.Volumes = []core.Volume{{VolumeSource: core.VolumeSource{
-		PersistentVolumeClaim: &core.PersistentVolumeClaimVolumeSource{ClaimName: c.name}}}}
+	t.Spec.Volumes = []core.Volume{{
+		PersistentVolumeClaim: &core.PersistentVolumeClaimVolumeSource{ClaimName: c.name}}}
 	return t
 }
 
@@ -187,8 +187,8 @@ func (r *release) Snapshot(context.Context) (*rules.Cluster, error) {
 	for _, c := range r.components {
 		if !c.deleted {
 			snapshot.Deployments = append(snapshot.Deployments, apps.Deployment{
-				ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: c.name},
-				Spec:       apps.DeploymentSpec{Replicas: new(int32(1)), Template: c.template()},
+				Namespace: "shop", Name: c.name,
+				Spec: apps.DeploymentSpec{Replicas: new(int32(1)), Template: c.template()},
 			})
 		}
 	}

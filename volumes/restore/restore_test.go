@@ -98,7 +98,7 @@ func TestRestore_RefusesBeforeStoppingAnything(t *testing.T) {
 		"would share":         func(w *world, _ *Request) { w.pvs["media"].Spec.Local.Path = w.path("data/inner") },
 		"deleted meanwhile":   func(w *world, _ *Request) { w.afterEffect = func() { w.pvcs["data"].UID = "new" } },
 		"has been recreated": func(w *world, _ *Request) {
-			w.Backups = append(w.Backups, volumes.Backup{Claim: volumes.Claim{Namespace: "shop", Name: "data", UID: "old"}})
+			w.Backups = append(w.Backups, volumes.Backup{Namespace: "shop", Name: "data", UID: "old"})
 		},
 		"Links aren't followed": func(w *world, q *Request) {
 			must(w.t, os.MkdirAll(w.path(""), 0o700))
@@ -281,7 +281,7 @@ func TestRestore_Scenarios(t *testing.T) {
 
 func TestChoose(t *testing.T) {
 	backup := func(id, uid string, sequence, at int64) volumes.Backup {
-		return volumes.Backup{ID: id, Claim: volumes.Claim{Namespace: "shop", Name: "data", UID: uid}, Sequence: sequence,
+		return volumes.Backup{ID: id, Namespace: "shop", Name: "data", UID: uid, Sequence: sequence,
 			Time: time.Unix(at, 0)}
 	}
 	all := []volumes.Backup{backup("deleted", "a", 9, 10), backup("fast clock", "b", 1, 90), backup("last", "b", 2, 30)}

@@ -80,7 +80,7 @@ func newWorldIn(t *testing.T, kv etcdserverpb.KVClient, server, storage string) 
 	client, err := kube.New(&rest.Config{Host: "http://kubernetes.invalid", Transport: w})
 	must(t, err)
 	w.Restorer = Restorer{Kube: client, KV: w, RequireOff: w.requireProof, Poll: time.Millisecond,
-		Extractor: Extractor{Out: w, Extract: w.extractBackup}, Uploading: func(int64) {},
+		Out: w, Extract: w.extractBackup, Uploading: func(int64) {},
 		HeartbeatEvery: time.Hour, ReadyTimeout: 20 * time.Millisecond, BackUp: w.recordBackup,
 		Host: volumes.Host{Server: "node2", StateDir: t.TempDir(), Allowed: []string{storage}}}
 	for _, name := range []string{"node1", "node2"} {
@@ -93,8 +93,8 @@ func newWorldIn(t *testing.T, kv etcdserverpb.KVClient, server, storage string) 
 	}
 	for _, name := range claims {
 		w.addVolume(name, server)
-		w.pod.Spec.Volumes = append(w.pod.Spec.Volumes, core.Volume{VolumeSource: core.VolumeSource{
-			PersistentVolumeClaim: &core.PersistentVolumeClaimVolumeSource{ClaimName: name}}})
+		w.pod.Spec.Volumes = append(w.pod.Spec.Volumes, core.Volume{
+			PersistentVolumeClaim: &core.PersistentVolumeClaimVolumeSource{ClaimName: name}})
 	}
 	return w
 }
@@ -119,8 +119,8 @@ func (w *world) addVolume(name, server string) {
 		}}}},
 	}}
 	w.pvs[name].Annotations = map[string]string{provisionerNodeAnnotation: server}
-	b := volumes.Backup{ID: name, Claim: volumes.Claim{Namespace: "shop", Name: name, UID: string(pvc.UID)}, Files: 1,
-		Source: volumes.Source{Server: server, Path: w.path(name), Directory: "lost", Generation: 1}, Time: time.Now()}
+	b := volumes.Backup{ID: name, Namespace: "shop", Name: name, UID: string(pvc.UID), Files: 1,
+		Server: server, Path: w.path(name), Directory: "lost", Generation: 1, Time: time.Now()}
 	w.Backups = append(w.Backups, b)
 	must(w.t, volumes.Publish(w.t.Context(), w, b.Entry()))
 }

@@ -51,7 +51,7 @@ func TestTarget_WaitsOnlyForALiveSource(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
 			kv := simulatedKey{read: func() (string, error) { return c.read(time.Since(began)) }}
-			target := Target{Key: Key{KV: kv, Source: "node1", Poll: time.Second}, Progress: func(int64) {},
+			target := Target{KV: kv, Source: "node1", Poll: time.Second, Progress: func(int64) {},
 				current: request{ID: "own", Volumes: []Volume{{}}}}
 
 			if _, err := target.Snapshots(t.Context()); !errors.Is(err, c.want) {

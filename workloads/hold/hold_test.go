@@ -51,7 +51,7 @@ func newWorld(t *testing.T) *world {
 	}
 	for name, server := range map[string]string{"node1": "node1", "node2": "node2", "agent": ""} {
 		w.nodes = append(w.nodes, core.Node{
-			ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: map[string]string{rules.ServerAnnotation: server}}})
+			Name: name, Annotations: map[string]string{rules.ServerAnnotation: server}})
 	}
 
 	var err error
@@ -69,9 +69,9 @@ func limit(key string, d time.Duration) core.Toleration {
 // add creates a Job's pod, which writes to a hostPath unless that is "". Its template sets chosen, unless that is 0.
 func (w *world) add(name, node, hostPath string, chosen time.Duration) {
 	p := core.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, UID: types.UID(name),
-			OwnerReferences: []metav1.OwnerReference{
-				{APIVersion: "batch/v1", Kind: "Job", Name: name, UID: types.UID(name), Controller: new(true)}}},
+		Namespace: "shop", Name: name, UID: types.UID(name),
+		OwnerReferences: []metav1.OwnerReference{
+			{APIVersion: "batch/v1", Kind: "Job", Name: name, UID: types.UID(name), Controller: new(true)}},
 		Spec: core.PodSpec{NodeName: node, Tolerations: []core.Toleration{
 			limit(core.TaintNodeNotReady, defaultLimit), limit(core.TaintNodeUnreachable, defaultLimit)}},
 	}

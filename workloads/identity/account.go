@@ -70,7 +70,7 @@ func objects() []object {
 	account := []rbac.Subject{{Kind: rbac.ServiceAccountKind, Name: name, Namespace: namespace}}
 	return []object{
 		{kube.Resource{API: "/api/v1", Plural: "serviceaccounts", Namespace: namespace},
-			core.ServiceAccount{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "ServiceAccount"}, ObjectMeta: meta}},
+			core.ServiceAccount{APIVersion: "v1", Kind: "ServiceAccount", ObjectMeta: meta}},
 		{in("clusterroles"), rbac.ClusterRole{TypeMeta: of("ClusterRole"), ObjectMeta: meta, Rules: clusterRules}},
 		{in("clusterrolebindings"), rbac.ClusterRoleBinding{TypeMeta: of("ClusterRoleBinding"), ObjectMeta: meta,
 			Subjects: account, RoleRef: rbac.RoleRef{APIGroup: rbac.GroupName, Kind: "ClusterRole", Name: name}}},
@@ -79,9 +79,9 @@ func objects() []object {
 		{in("rolebindings").In(namespace), rbac.RoleBinding{TypeMeta: of("RoleBinding"), ObjectMeta: meta,
 			Subjects: account, RoleRef: rbac.RoleRef{APIGroup: rbac.GroupName, Kind: "Role", Name: name}}},
 		// This kind of token doesn't expire, so it works after the servers have been off for months.
-		{secrets, core.Secret{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Secret"},
-			ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: map[string]string{core.ServiceAccountNameKey: name}},
-			Type:       core.SecretTypeServiceAccountToken}},
+		{secrets, core.Secret{APIVersion: "v1", Kind: "Secret",
+			Name: name, Annotations: map[string]string{core.ServiceAccountNameKey: name},
+			Type: core.SecretTypeServiceAccountToken}},
 	}
 }
 

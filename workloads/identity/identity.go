@@ -38,7 +38,7 @@ func Decode(encoded []byte) (id Identity, err error) {
 // Client returns a client that uses the identity.
 func (id Identity) Client() (*kube.Client, error) {
 	return kube.New(&rest.Config{
-		Host: id.Server, BearerToken: id.Token, TLSClientConfig: rest.TLSClientConfig{CAData: []byte(id.CA)},
+		Host: id.Server, BearerToken: id.Token, CAData: []byte(id.CA),
 	})
 }
 

@@ -21,8 +21,8 @@ func newCluster() *Cluster {
 	for i := 1; i <= 2; i++ {
 		name := fmt.Sprint("node", i)
 		c.Nodes = append(c.Nodes, core.Node{
-			ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{core.LabelHostname: name},
-				Annotations: map[string]string{ServerAnnotation: name, HostnameAnnotation: fmt.Sprint("host", i)}},
+			Name: name, Labels: map[string]string{core.LabelHostname: name},
+			Annotations: map[string]string{ServerAnnotation: name, HostnameAnnotation: fmt.Sprint("host", i)},
 			Status: core.NodeStatus{
 				Conditions:  []core.NodeCondition{{Type: core.NodeReady, Status: core.ConditionTrue}},
 				Addresses:   []core.NodeAddress{{Type: core.NodeInternalIP, Address: fmt.Sprint("10.0.0.", i)}},
@@ -50,11 +50,9 @@ func (c *Cluster) add(kind, name string, nodes ...string) *core.Pod {
 	for i, node := range nodes {
 		pod := fmt.Sprint(name, "-", i)
 		c.Pods = append(c.Pods, core.Pod{
-			ObjectMeta: metav1.ObjectMeta{
-				Namespace: "shop", Name: pod, UID: types.UID(pod), CreationTimestamp: metav1.NewTime(now.Add(-time.Hour)),
-				Labels:      map[string]string{"app": name, apps.DefaultDeploymentUniqueLabelKey: "5d8f"},
-				Annotations: map[string]string{}, OwnerReferences: []metav1.OwnerReference{owner},
-			},
+			Namespace: "shop", Name: pod, UID: types.UID(pod), CreationTimestamp: metav1.NewTime(now.Add(-time.Hour)),
+			Labels:      map[string]string{"app": name, apps.DefaultDeploymentUniqueLabelKey: "5d8f"},
+			Annotations: map[string]string{}, OwnerReferences: []metav1.OwnerReference{owner},
 			Spec:   core.PodSpec{NodeName: node, Containers: []core.Container{{Image: "nginx"}}},
 			Status: core.PodStatus{Conditions: []core.PodCondition{{Type: core.PodReady, Status: core.ConditionTrue}}},
 		})
@@ -64,11 +62,11 @@ func (c *Cluster) add(kind, name string, nodes ...string) *core.Pod {
 
 // mount gives the pod a bound claim, and returns its volume.
 func (c *Cluster) mount(p *core.Pod, mode core.PersistentVolumeAccessMode) *core.PersistentVolumeSpec {
-	p.Spec.Volumes = []core.Volume{{VolumeSource: core.VolumeSource{
-		PersistentVolumeClaim: &core.PersistentVolumeClaimVolumeSource{ClaimName: "data"}}}}
-	c.Claims = []core.PersistentVolumeClaim{{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "data"},
+	p.Spec.Volumes = []core.Volume{{
+		PersistentVolumeClaim: &core.PersistentVolumeClaimVolumeSource{ClaimName: "data"}}}
+	c.Claims = []core.PersistentVolumeClaim{{Namespace: "shop", Name: "data",
 		Spec: core.PersistentVolumeClaimSpec{VolumeName: "pv", AccessModes: []core.PersistentVolumeAccessMode{mode}}}}
-	c.Volumes = []core.PersistentVolume{{ObjectMeta: metav1.ObjectMeta{Name: "pv"},
+	c.Volumes = []core.PersistentVolume{{Name: "pv",
 		Spec: core.PersistentVolumeSpec{AccessModes: []core.PersistentVolumeAccessMode{mode, core.ReadOnlyMany}}}}
 	return &c.Volumes[0].Spec
 }

@@ -25,7 +25,7 @@ func TestCluster_ImagesFor(t *testing.T) {
 		"never started": {func(_ *Cluster, p *core.Pod) { p.Status.Phase = core.PodPending }, ""},
 		"init containers and volumes": {func(_ *Cluster, p *core.Pod) {
 			p.Spec.InitContainers = []core.Container{{Image: "setup:1@sha256:ab"}, {Image: "docker.io/nginx"}}
-			p.Spec.Volumes = []core.Volume{{VolumeSource: core.VolumeSource{Image: &core.ImageVolumeSource{Reference: "v:1"}}}}
+			p.Spec.Volumes = []core.Volume{{Image: &core.ImageVolumeSource{Reference: "v:1"}}}
 		}, "setup@sha256:ab nginx:latest v:1"},
 		"another pod forbids the pull": {func(c *Cluster, _ *core.Pod) {
 			c.add("DaemonSet", "local", "node2").Spec.Containers[0].ImagePullPolicy = core.PullNever

@@ -14,8 +14,8 @@ func TestClassify(t *testing.T) {
 	}
 	hostPath := func(path string, readOnly bool) edit {
 		return func(_ *Cluster, p *core.Pod) {
-			p.Spec.Volumes = []core.Volume{{Name: "v", VolumeSource: core.VolumeSource{
-				HostPath: &core.HostPathVolumeSource{Path: path}}}}
+			p.Spec.Volumes = []core.Volume{{Name: "v",
+				HostPath: &core.HostPathVolumeSource{Path: path}}}
 			p.Spec.Containers[0].VolumeMounts = []core.VolumeMount{{Name: "v", ReadOnly: readOnly}}
 		}
 	}

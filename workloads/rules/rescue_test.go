@@ -122,7 +122,7 @@ func TestRescue_NamesDeadAPIServerOnlyIfAnotherRemains(t *testing.T) {
 		"[10.0.0.1:16443] [10.0.0.1]": {"10.0.0.1", "10.0.0.2"}, "[10.0.0.1:16443] []": {"10.0.0.2"}, "[] []": {"10.0.0.1"},
 	} {
 		c := newCluster()
-		s := discovery.EndpointSlice{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "kubernetes"},
+		s := discovery.EndpointSlice{Namespace: "default", Name: "kubernetes",
 			Ports: []discovery.EndpointPort{{Port: new(int32(16443))}}}
 		for _, a := range addresses {
 			s.Endpoints = append(s.Endpoints, discovery.Endpoint{Addresses: []string{a}})

@@ -8,16 +8,15 @@ import (
 	apps "k8s.io/api/apps/v1"
 	core "k8s.io/api/core/v1"
 	discovery "k8s.io/api/discovery/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 )
 
 // addSlice gives a Service a slice with ready endpoints. The result is valid until the next call.
 func (c *Cluster) addSlice(service string, pods ...types.UID) *discovery.EndpointSlice {
 	s := discovery.EndpointSlice{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: service, Labels: map[string]string{
+		Namespace: "shop", Name: service, Labels: map[string]string{
 			discovery.LabelServiceName: service, discovery.LabelManagedBy: "endpointslice-controller.k8s.io",
-		}},
+		},
 		AddressType: discovery.AddressTypeIPv4,
 		Ports:       []discovery.EndpointPort{{Name: new("http")}},
 	}
@@ -129,9 +128,9 @@ func TestWithdraw_TakesAPIServerOnlyIfItWouldRegisterAgain(t *testing.T) {
 	for registered, want := range map[bool]string{true: "[10.0.0.1] [10.0.0.1:6443] 1", false: "[] [] 0"} {
 		c := newCluster()
 		c.Slices = []discovery.EndpointSlice{{
-			ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "kubernetes"},
-			Ports:      []discovery.EndpointPort{{Port: new(int32(6443))}},
-			Endpoints:  []discovery.Endpoint{{Addresses: []string{"10.0.0.1"}}, {Addresses: []string{"10.0.0.2"}}},
+			Namespace: "default", Name: "kubernetes",
+			Ports:     []discovery.EndpointPort{{Port: new(int32(6443))}},
+			Endpoints: []discovery.Endpoint{{Addresses: []string{"10.0.0.1"}}, {Addresses: []string{"10.0.0.2"}}},
 		}}
 
 		w := c.Withdraw(c.Server("node1"), registered)

@@ -21,9 +21,9 @@ func TestDeathwatch_NotifiesWitnessFirstAtConfiguredAddress(t *testing.T) {
 	}
 	defer ln.Close()
 	ids := member.Found("a", time.Second, []member.Peer{
-		{Member: record.Member{Name: "a", Role: record.Data}, Raft: "127.0.0.1:1"},
-		{Member: record.Member{Name: "w", Role: record.Witness}, Raft: "127.0.0.1:1"},
-		{Member: record.Member{Name: "b", Role: record.Data}, Raft: "127.0.0.1:1"},
+		{Name: "a", Role: record.Data, Raft: "127.0.0.1:1"},
+		{Name: "w", Role: record.Witness, Raft: "127.0.0.1:1"},
+		{Name: "b", Role: record.Data, Raft: "127.0.0.1:1"},
 	})
 	authority, err := pki.NewAuthority(ids[0].ClusterID, time.Now())
 	if err != nil {
@@ -72,7 +72,7 @@ func TestDeathwatchConfig_LongNamesFit(t *testing.T) {
 	cfg := config.Node{Name: name("a"), Members: map[string]config.Member{},
 		Log: config.Log{Level: "debug", Format: "json"}}
 	for _, c := range []string{"a", "b", "w"} {
-		peers = append(peers, member.Peer{Member: record.Member{Name: name(c), Role: record.Witness}, Raft: address})
+		peers = append(peers, member.Peer{Name: name(c), Role: record.Witness, Raft: address})
 		cfg.Members[name(c)] = config.Member{Raft: address}
 	}
 	b, err := json.Marshal(newDeathwatchConfig(cfg, member.Found(name("a"), time.Second, peers)[0]))

@@ -16,7 +16,6 @@ import (
 	"kineshim/failover/datanode"
 	"kineshim/failover/decide"
 	"kineshim/failover/lostwrites"
-	"kineshim/failover/state"
 	"kineshim/internal/config"
 	"kineshim/internal/disk"
 	"kineshim/internal/health"
@@ -87,15 +86,13 @@ func (n *node) buildEndpoint(peer *grpc.ClientConn) error {
 	}
 	n.observed = n.newObserved()
 	n.agent = failover.New(datanode.Config{
-		Setup: state.Setup{
-			Self: n.cfg.Name, Other: n.cfg.Other(), Witness: n.cfg.WitnessName(), Founder: n.id.IsFounder(),
-			Timing: decide.Timing{
-				Silence: n.id.Promise, ReplicationStall: n.cfg.Timing.ReplicationStall,
-				WitnessLostAfter: n.cfg.Timing.WitnessLostAfter, RestartWait: n.cfg.Timing.RestartWait,
-			},
-			UnpacedScrubs: os.Getenv("KINESHIM_TEST_UNPACED_SCRUBS") == "1",
+		Self: n.cfg.Name, Other: n.cfg.Other(), Witness: n.cfg.WitnessName(), Founder: n.id.IsFounder(),
+		Timing: decide.Timing{
+			Silence: n.id.Promise, ReplicationStall: n.cfg.Timing.ReplicationStall,
+			WitnessLostAfter: n.cfg.Timing.WitnessLostAfter, RestartWait: n.cfg.Timing.RestartWait,
 		},
-		ServerID: n.id.ServerID, ClusterID: n.id.ClusterID, Members: n.id.Members(), Version: version.Version,
+		UnpacedScrubs: os.Getenv("KINESHIM_TEST_UNPACED_SCRUBS") == "1",
+		ServerID:      n.id.ServerID, ClusterID: n.id.ClusterID, Members: n.id.Members(), Version: version.Version,
 		Store: voterstore.Store{Node: n.raft}, Postgres: datanode.Server{Server: n.pg}, LostWrites: lost,
 		Disk: &disk.Watch{Dir: n.cfg.DataDir, Data: n.pc.DataDir}, DataDir: n.cfg.DataDir,
 		DiskName: disk.Name(n.cfg.DataDir), MemoryBytes: memory.Here().Total,

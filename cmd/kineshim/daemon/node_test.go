@@ -21,9 +21,9 @@ func TestNewNode_ToleratesMissingApplicationCertificate(t *testing.T) {
 	pgbin.Require(t)
 	data := t.TempDir()
 	ids := member.Found("a", config.DefaultHeartbeatTimeout, []member.Peer{
-		{Member: record.Member{Name: "a", Role: record.Data}, Raft: "127.0.0.1:1"},
-		{Member: record.Member{Name: "b", Role: record.Data}, Raft: "127.0.0.1:4"},
-		{Member: record.Member{Name: "w", Role: record.Witness}, Raft: "127.0.0.1:7"},
+		{Name: "a", Role: record.Data, Raft: "127.0.0.1:1"},
+		{Name: "b", Role: record.Data, Raft: "127.0.0.1:4"},
+		{Name: "w", Role: record.Witness, Raft: "127.0.0.1:7"},
 	})
 	authority, err := pki.NewAuthority(ids[0].ClusterID, time.Now())
 	if err != nil {

@@ -55,11 +55,9 @@ func (n *node) openConfig(file config.Node) {
 		},
 	})
 	n.settings = &settings.Server{
-		Member: settings.Member{
-			Store: store, Apply: n.config.Refresh, Warnings: n.settingsWarnings,
-			Provided:      func() []string { return applications.Provided(n.config.Current()) },
-			FileHasAlarms: func() bool { return settings.Overridable(n.config.File().Alarms) },
-		},
+		Store: store, Apply: n.config.Refresh, Warnings: n.settingsWarnings,
+		Provided:      func() []string { return applications.Provided(n.config.Current()) },
+		FileHasAlarms: func() bool { return settings.Overridable(n.config.File().Alarms) },
 		NewestForm: func(s settings.Snapshot) settings.Form {
 			cfg, _ := s.Override(n.config.File()) // sections that don't fit are refused or reported elsewhere
 			return applications.NewestForm(cfg)
@@ -269,9 +267,11 @@ func (n *node) checkSettings(ctx context.Context, proposed settings.Snapshot, ch
 	if proposed.IsRestored(config.ApplicationsSection) { // one missing package must not block the whole recovery
 		accepted = cfg.Applications.Databases
 	}
+	problems := slices.Concat(enroll.ValidateQuickly(cfg), configcheck.NodeListeners(ctx, cfg, configcheck.TryListen),
+		n.checkChange(ctx, cfg), enroll.CheckPackages(ctx, cfg, accepted), n.checkAddedExtensions(ctx, cfg, accepted))
+
 	var errs []error
-	for _, p := range slices.Concat(enroll.ValidateQuickly(cfg), configcheck.NodeListeners(ctx, cfg, configcheck.TryListen),
-		n.checkChange(ctx, cfg), enroll.CheckPackages(ctx, cfg, accepted), n.checkAddedExtensions(ctx, cfg, accepted)) {
+	for _, p := range problems {
 		// A node starts with an unusable secret, but there is no reason to store one.
 		refused := !p.Warning || strings.HasSuffix(p.Key, "_file")
 		if section, _, _ := strings.Cut(p.Key, "."); refused && slices.Contains(changed, section) &&

@@ -219,7 +219,7 @@ func TestCreate_JSONEscapesCredentials(t *testing.T) {
 
 func TestCreate_RefusesToOverwriteSecret(t *testing.T) {
 	secretOf := func(database string) core.Secret {
-		return core.Secret{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{databaseAnnotation: database}}}
+		return core.Secret{Annotations: map[string]string{databaseAnnotation: database}}
 	}
 	objects := map[string]any{
 		"/api/v1/namespaces/kube-system":             core.Namespace{ObjectMeta: metav1.ObjectMeta{UID: "ours"}},

@@ -9,7 +9,6 @@ import (
 
 	core "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/validation"
 
@@ -78,9 +77,7 @@ func (s *secret) write(ctx context.Context, login *proto.DatabaseLogin) error {
 		return errOnlyVerifier
 	}
 	object := core.Secret{
-		ObjectMeta: metav1.ObjectMeta{
-			Name: s.name, ResourceVersion: s.version, Annotations: map[string]string{databaseAnnotation: login.Name},
-		},
+		Name: s.name, ResourceVersion: s.version, Annotations: map[string]string{databaseAnnotation: login.Name},
 		Type: core.SecretTypeBasicAuth, StringData: credentials(login),
 	}
 	if s.version == "" {

@@ -31,8 +31,7 @@ func forcePromote(ctx context.Context, a *command.App, target string, wait time.
 		return nil
 	})
 	if err != nil {
-		var exit *exitcode.Error
-		if errors.As(err, &exit) {
+		if exit, ok := errors.AsType[*exitcode.Error](err); ok {
 			return exit
 		}
 		return fmt.Errorf("%s is not reachable\n%s", target, render.Indent(err.Error()))

@@ -158,7 +158,7 @@ func TestK3sCommands_WaitForTheMigration(t *testing.T) {
 		t.Error("the drop-in was written")
 	}
 	second := newK3sMachine(t, nil)
-	pending := k3ssetup.Settings{Tokens: k3sconfig.Tokens{Server: "old"}, MigrateFrom: "node2"}
+	pending := k3ssetup.Settings{Server: "old", MigrateFrom: "node2"}
 	k3stest.Must(t, pending.Save(second.cfg.DataDir))
 	second.expect(exitcode.OK, "Wrote", configuring(empty, ""))
 	second.expect(exitcode.Unsafe, "on node2: shimctl k3s migrate", installing(empty))
@@ -167,7 +167,7 @@ func TestK3sCommands_WaitForTheMigration(t *testing.T) {
 
 func TestK3sInstallCommand_WaitsForTheRecovery(t *testing.T) {
 	empty, m := &k3sdata.Cluster{}, newK3sMachine(t, nil)
-	k3stest.Must(t, k3ssetup.Settings{Tokens: k3sconfig.Tokens{Server: "old"}, RestoreOn: "node2"}.Save(m.cfg.DataDir))
+	k3stest.Must(t, k3ssetup.Settings{Server: "old", RestoreOn: "node2"}.Save(m.cfg.DataDir))
 	m.expect(exitcode.OK, "Wrote", configuring(empty, ""))
 	m.expect(exitcode.Unsafe, "shimctl status on node2", installing(empty))
 	restored := runningK3s(t, "old", "old")

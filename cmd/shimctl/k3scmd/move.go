@@ -159,8 +159,7 @@ func onK3sHost(ctx context.Context, a *command.App, f moveFlags, needsNode bool,
 	}
 	service.OutliveLog() // a closed pipe must not end the process while k3s is stopped
 	err = run(transfercmd.NewMoveHost(a, machine, n, f.Options, f.incomplete), ctx)
-	var refusal k3smove.Refusal
-	if errors.As(err, &refusal) {
+	if _, ok := errors.AsType[k3smove.Refusal](err); ok {
 		return &exitcode.Error{Code: exitcode.Unsafe, Err: err}
 	}
 	return err

@@ -12,7 +12,7 @@ import (
 func TestK3sConfigure_OnlyARehearsalRunsNoPods(t *testing.T) {
 	for rehearsal, prints := range map[bool]string{true: "Wrote", false: "node.kubernetes.io/out-of-service"} {
 		m := newK3sMachine(t, map[string]string{k3sconfig.DefaultFile: "disable-agent: false"})
-		k3stest.Must(t, k3ssetup.Settings{Tokens: k3sconfig.Tokens{Server: "old"}, Rehearsal: rehearsal}.Save(m.cfg.DataDir))
+		k3stest.Must(t, k3ssetup.Settings{Server: "old", Rehearsal: rehearsal}.Save(m.cfg.DataDir))
 
 		m.expect(exitcode.OK, prints, configuring(runningK3s(t, "rotated", "agents"), "rotated"))
 		if got := k3ssetup.RunsNoPods(m.host().K3s); got != rehearsal {

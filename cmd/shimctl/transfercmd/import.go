@@ -171,7 +171,7 @@ func (c *sourceCopy) upload(replace bool) upload {
 		_, err := io.Copy(to, io.NewSectionReader(c.file, 0, c.size))
 		return err
 	}
-	return upload{restoreOptions: restoreOptions{replace: replace}, outcomes: importing, data: data, size: c.size}
+	return upload{replace: replace, outcomes: importing, data: data, size: c.size}
 }
 
 // showTarget reports whether this cluster could accept the copy.

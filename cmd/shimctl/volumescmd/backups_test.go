@@ -36,9 +36,9 @@ func TestBackups_ListsTimesThatSelectThem(t *testing.T) {
 	now := time.Now().Truncate(time.Second)
 	stored := []volumes.Backup{
 		{ID: "b3", Claim: s.backup.Claim, Time: now},
-		{ID: "b4", Claim: volumes.Claim{Namespace: "shop", Name: "wiki", UID: "uid2"}, Time: now},
+		{ID: "b4", Namespace: "shop", Name: "wiki", UID: "uid2", Time: now},
 		{ID: "b2", Claim: s.backup.Claim, Time: now.Add(-time.Second)},
-		{ID: "b1", Claim: volumes.Claim{Namespace: "shop", Name: "data", UID: "uid0"}, Time: now.Add(-time.Hour)},
+		{ID: "b1", Namespace: "shop", Name: "data", UID: "uid0", Time: now.Add(-time.Hour)},
 	}
 	rows, err := session.backupRows(t.Context(), stored, nil)
 	k3stest.Must(t, err)
@@ -97,7 +97,7 @@ func TestBackups_ListsRepositoryUntilResticForgets(t *testing.T) {
 
 	restic("init")
 	for _, name := range []string{"data", "wiki"} {
-		tags, err := volumes.Backup{Claim: volumes.Claim{Namespace: "shop", Name: name, UID: name}}.Tags()
+		tags, err := volumes.Backup{Namespace: "shop", Name: name, UID: name}.Tags()
 		k3stest.Must(t, err)
 		restic("backup", "--tag", strings.Join(tags, ","), s.backup.Path)
 	}

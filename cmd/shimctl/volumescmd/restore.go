@@ -32,7 +32,7 @@ type restoreOptions struct {
 }
 
 func newRestore(a *command.App) *cobra.Command {
-	o := restoreOptions{Request: restore.Request{Operation: volumes.Restore}}
+	o := restoreOptions{Operation: volumes.Restore}
 	cmd := &cobra.Command{
 		Use: "restore NAMESPACE/CLAIM...", Short: "restore volumes onto this server, and start their pods here",
 		Long: `restore shows how old each backup is, and asks. It extracts the files, stops the pods, and binds the

@@ -12,7 +12,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	core "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	. "kineshim/cmd/shimctl/internal/clitest"
 	"kineshim/cmd/shimctl/internal/command"
@@ -71,8 +70,8 @@ func newServer(t *testing.T) *server {
 func (s *server) addBackup() {
 	path := filepath.Join(s.host.Allowed[0], "data")
 	s.backup = volumes.Backup{
-		ID: "backup1", Files: 1, Claim: volumes.Claim{Namespace: "shop", Name: "data", UID: "uid1"},
-		Source: volumes.Source{Server: "node1", Path: path, Directory: "lost", Generation: 1},
+		ID: "backup1", Files: 1, Namespace: "shop", Name: "data", UID: "uid1",
+		Server: "node1", Path: path, Directory: "lost", Generation: 1,
 	}
 
 	entry, err := json.Marshal(s.backup.Entry())
@@ -84,18 +83,18 @@ func (s *server) addBackup() {
 // addObjects puts the claim and its PV into the datastore and the API server.
 func (s *server) addObjects() {
 	claim := core.PersistentVolumeClaim{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "data", UID: "uid1"},
-		Spec:       core.PersistentVolumeClaimSpec{VolumeName: "pv1"},
-		Status:     core.PersistentVolumeClaimStatus{Phase: core.ClaimBound},
+		Namespace: "shop", Name: "data", UID: "uid1",
+		Spec:   core.PersistentVolumeClaimSpec{VolumeName: "pv1"},
+		Status: core.PersistentVolumeClaimStatus{Phase: core.ClaimBound},
 	}
 	onNode1 := []core.NodeSelectorTerm{{MatchExpressions: []core.NodeSelectorRequirement{
 		{Key: core.LabelHostname, Operator: core.NodeSelectorOpIn, Values: []string{"node1"}},
 	}}}
-	pv := core.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "pv1"}}
+	pv := core.PersistentVolume{Name: "pv1"}
 	pv.Spec.ClaimRef = &core.ObjectReference{UID: claim.UID}
 	pv.Spec.Local = &core.LocalVolumeSource{Path: s.backup.Path}
 	pv.Spec.NodeAffinity = &core.VolumeNodeAffinity{Required: &core.NodeSelector{NodeSelectorTerms: onNode1}}
-	node := core.Node{ObjectMeta: metav1.ObjectMeta{Name: "node1"}}
+	node := core.Node{Name: "node1"}
 	node.Status.Conditions = []core.NodeCondition{{Type: core.NodeReady, Status: core.ConditionTrue}}
 
 	s.storeObject("persistentvolumeclaims/shop/data", claim.Marshal)

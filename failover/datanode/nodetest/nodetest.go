@@ -30,11 +30,9 @@ type Node struct {
 func Config(self string, rec *record.Record) datanode.Config {
 	other := map[string]string{"a": "b", "b": "a"}[self]
 	return datanode.Config{
-		Setup: state.Setup{
-			Self: self, Other: other, Witness: "w", Founder: self == "a",
-			Timing: decide.Timing{
-				Silence: 500 * time.Millisecond, ReplicationStall: time.Second, WitnessLostAfter: 10 * time.Second,
-			},
+		Self: self, Other: other, Witness: "w", Founder: self == "a",
+		Timing: decide.Timing{
+			Silence: 500 * time.Millisecond, ReplicationStall: time.Second, WitnessLostAfter: 10 * time.Second,
 		},
 		Members: recordtest.Members, Store: &Store{rec: rec}, Postgres: noPostgres{}, Engine: &Engine{},
 		Peer: &Peer{Err: ErrInjected}, PeerAddress: other + ":1", LostWrites: &lostwrites.Archive{},

@@ -54,7 +54,7 @@ func runRows(ctx context.Context, rows []lab.Row, keep string, out io.Writer) (e
 		return err
 	}
 	defer remove()
-	l := lab.Lab{Options: lab.Options{Binaries: binaries, Out: out, KeepDir: keep}}
+	l := lab.Lab{Binaries: binaries, Out: out, KeepDir: keep}
 	defer func() { err = errors.Join(err, l.Close()) }()
 	if err := os.MkdirAll(keep, 0o755); err != nil {
 		return err

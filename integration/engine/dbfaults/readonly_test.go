@@ -68,7 +68,7 @@ func tryDemotion(t *testing.T, r *rig, d demotion) {
 		if d.absolute && written {
 			t.Error("a write that started while the database was not writable was acknowledged")
 		}
-		for _, text := range strings.Split(texts(why), "\n\t") {
+		for text := range strings.SplitSeq(texts(why), "\n\t") {
 			if text != "" && !saysWhy.MatchString(text) && !noDatabase.MatchString(text) {
 				t.Errorf("an engine failed to start without a reason: %s", text)
 			}

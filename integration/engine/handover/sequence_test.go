@@ -166,9 +166,7 @@ func (m *model) look(r *running) {
 	}
 	m.learn(r, shown, want)
 	same(m.rt, r.kind+" after "+m.before, shown, want)
-	for key, o := range want {
-		m.objects[key] = o
-	}
+	maps.Copy(m.objects, want)
 }
 
 // learn copies from a response what may differ from the model, and checks the difference. Kine

@@ -106,9 +106,9 @@ func TestCheck_FindsViolations(t *testing.T) {
 		{"bookmark ahead of the end", shown(Watch{From: 1}, response(0, 1, 2, 3, 4), bookmark(8)), Ahead},
 		{"bookmark ahead of the first", shown(Watch{From: 1}, bookmark(2), response(0, 1, 2, 3, 4, 5)), Ahead},
 		{"event that is none", shown(Watch{From: 1}, response(0, 1, 2, 3),
-			Item{Revision: 6, Events: []*Change{{Event: Event{Revision: 6, Key: "a"}}}}, response(4, 5)), Foreign},
+			Item{Revision: 6, Events: []*Change{{Revision: 6, Key: "a"}}}, response(4, 5)), Foreign},
 		{"value that is none", shown(Watch{From: 8}, Item{Revision: 8, Events: []*Change{
-			{Event: Event{Revision: 8, Key: "a", KV: KV{Value: "v5", Create: 2, Mod: 8, Version: 3}}}}}), Foreign},
+			{Revision: 8, Key: "a", KV: KV{Value: "v5", Create: 2, Mod: 8, Version: 3}}}}), Foreign},
 		{"key that was not asked for",
 			shown(Watch{From: 1, Wants: onlyA}, response(0, 1), response(2), response(5)), Foreign},
 		{"put that was not asked for", shown(Watch{From: 1, NoPut: true}, response(4, 5)), Foreign},

@@ -77,12 +77,13 @@ func NewStream(name, node string, client pb.WatchClient, lives *Lives, saw func(
 // Add creates a watch from the request's revision on, or from now on if that is 0. It does nothing
 // if too many watches wait to be created.
 func (s *Stream) Add(name string, create *pb.WatchCreateRequest) {
-	t := &tracked{Watch: Watch{Name: s.Name + ", " + name, From: create.StartRevision, PrevKV: create.PrevKv,
+	t := &tracked{Name: s.Name + ", " + name, From: create.StartRevision, PrevKV: create.PrevKv,
 		Fragment: create.Fragment,
 		NoPut:    slices.Contains(create.Filters, pb.WatchCreateRequest_NOPUT),
 		NoDelete: slices.Contains(create.Filters, pb.WatchCreateRequest_NODELETE),
 		Wants:    func(key string) bool { return key >= string(create.Key) && key < string(create.RangeEnd) },
-	}, create: proto.CloneOf(create), next: create.StartRevision}
+		create:   proto.CloneOf(create), next: create.StartRevision,
+	}
 	select {
 	case s.added <- t:
 	default:
@@ -297,7 +298,7 @@ func (s *Stream) events(t *tracked, r *pb.WatchResponse) {
 
 // ChangeOf returns an event of a response.
 func ChangeOf(e *mvccpb.Event) *Change {
-	c := &Change{Event: Event{Revision: e.Kv.ModRevision, Key: string(e.Kv.Key)}, Prev: StateOf(e.PrevKv)}
+	c := &Change{Revision: e.Kv.ModRevision, Key: string(e.Kv.Key), Prev: StateOf(e.PrevKv)}
 	if e.Type == mvccpb.PUT {
 		c.KV = StateOf(e.Kv)
 	}

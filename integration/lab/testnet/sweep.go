@@ -145,7 +145,7 @@ func processesOf(name string) []int {
 func processesIn(ns string) []int {
 	list, _ := command("ip", "netns", "pids", ns) // none if the namespace is gone
 	var out []int
-	for _, word := range strings.Fields(list) {
+	for word := range strings.FieldsSeq(list) {
 		if pid, err := strconv.Atoi(word); err == nil && pid != os.Getpid() {
 			out = append(out, pid)
 		}

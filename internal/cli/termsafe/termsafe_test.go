@@ -43,7 +43,7 @@ func TestLineKeepsTextOnOneLine(t *testing.T) {
 
 func TestJSONKeepsItsMeaning(t *testing.T) {
 	var all []rune
-	for r := rune(0); r < 0x3000; r++ {
+	for r := range rune(0x3000) {
 		all = append(all, r)
 	}
 	want := map[string]string{string(all): `a\` + "\u009b" + `\\` + "\x7f"}

@@ -150,7 +150,7 @@ func TestEdit_DryRunAsksBothServers(t *testing.T) {
 		for _, refusing := range []string{"a", "b"} {
 			s := newSite(t)
 			s.members[refusing].refusal = errors.New("no subnet")
-			_, err := s.members[via].Edit(t.Context(), Edit{Change: Change{YAML: []byte(vips)}, DryRun: true})
+			_, err := s.members[via].Edit(t.Context(), Edit{YAML: []byte(vips), DryRun: true})
 			if err == nil || !strings.Contains(err.Error(), "invalid on "+refusing) {
 				t.Errorf("on %s, Edit() = %v; want the refusal of %s", via, err, refusing)
 			}

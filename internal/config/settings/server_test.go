@@ -47,12 +47,10 @@ func newSite(t *testing.T) *site {
 func (s *site) start(name, dir string) {
 	m := &testMember{site: s, dir: dir}
 	m.Server = &Server{
-		Member: Member{
-			Store: Open(dir, "c-1", slog.New(slog.DiscardHandler)),
-			Apply: func(context.Context) {}, Warnings: func() []string { return nil },
-			FileHasAlarms: func() bool { return false },
-		},
-		Name: name, Network: m,
+		Store: Open(dir, "c-1", slog.New(slog.DiscardHandler)),
+		Apply: func(context.Context) {}, Warnings: func() []string { return nil },
+		FileHasAlarms: func() bool { return false },
+		Name:          name, Network: m,
 		Primary: func() (Version, bool) { return Version{Epoch: s.epoch}, s.primary == name },
 		Check:   func(context.Context, Snapshot, []string) error { return m.refusal },
 	}

@@ -22,7 +22,7 @@ func Verdict(s *pb.NodeState) (v damage.Verdict) {
 	for _, f := range i.GetFindings() {
 		v = append(v, damage.Finding{
 			Scope: damage.ParseScope(f.Scope), Check: damage.Check(f.Check),
-			Place: damage.Place{Database: f.Database, File: f.File}, OfKeys: f.OfKeys,
+			Database: f.Database, File: f.File, OfKeys: f.OfKeys,
 		})
 	}
 	if len(v) == 0 && s.GetDataDamaged() { // a release before 0.5.0 reports at most the scope

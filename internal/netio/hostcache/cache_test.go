@@ -34,7 +34,7 @@ func (z *zone) resolve(ctx context.Context, network, host string) (addrs []netip
 	answer := z.answer
 	z.queries++
 	z.mu.Unlock()
-	for _, field := range strings.Fields(answer) {
+	for field := range strings.FieldsSeq(answer) {
 		if a, err := netip.ParseAddr(field); err == nil && a.Is4() == (network == "ip4") {
 			addrs = append(addrs, a)
 		}

@@ -32,7 +32,7 @@ func (acceptedCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.
 		return c, nil, nil
 	}
 	return c, credentials.TLSInfo{
-		State: *c.tls, CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity},
+		State: *c.tls, SecurityLevel: credentials.PrivacyAndIntegrity,
 	}, nil
 }
 

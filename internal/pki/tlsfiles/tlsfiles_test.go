@@ -96,7 +96,7 @@ func (l *lockedLog) take() string {
 func newPlace(t *testing.T) *place {
 	t.Helper()
 	dir := t.TempDir()
-	p := &place{Files: Files{Cert: filepath.Join(dir, "cert"), Key: filepath.Join(dir, "key")}}
+	p := &place{Cert: filepath.Join(dir, "cert"), Key: filepath.Join(dir, "key")}
 	p.caPEM, _, p.ca = issue(t, nil, nil)
 	cert, key, _ := issue(t, p.ca, nil)
 	p.write(t, cert, key)

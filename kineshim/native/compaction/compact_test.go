@@ -22,7 +22,7 @@ func TestFirstOutdated_LimitsRowsInMemory(t *testing.T) {
 	for revision := int64(1); revision <= 3000; revision++ {
 		for range 1 + r.IntN(3) {
 			id++
-			c := mvcc.Change{Item: mvcc.Item{Key: fmt.Sprintf("%02d", r.IntN(99)), ID: id, Mod: revision}}
+			c := mvcc.Change{Key: fmt.Sprintf("%02d", r.IntN(99)), ID: id, Mod: revision}
 			if c.Deleted = live[c.Key] && r.IntN(3) == 0; !c.Deleted {
 				c.Create, c.CreateID, c.Version = revision, id, 1
 			}

@@ -91,7 +91,7 @@ func (l *Loader) row(r kinetable.LoadedRow) error {
 	l.lastID = r.ID
 	delete(l.ttls, r.Key)
 	if r.Deleted {
-		l.index.Append(mvcc.Change{Item: mvcc.Item{Key: r.Key, ID: r.ID, Mod: r.Revision}, Deleted: true})
+		l.index.Append(mvcc.Change{Key: r.Key, ID: r.ID, Mod: r.Revision, Deleted: true})
 		return nil
 	}
 	i := mvcc.Item{

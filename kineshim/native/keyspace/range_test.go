@@ -17,7 +17,7 @@ func TestFind_AscendingReadsOnlyOnePage(t *testing.T) {
 	k := New(Config{})
 	for id := int64(2); id < 2+keys; id++ {
 		k.Index.Append(mvcc.Change{
-			Item: mvcc.Item{Key: fmt.Sprintf("key-%04d", id), ID: id, Mod: id, Create: id, CreateID: id, Version: 1},
+			Key: fmt.Sprintf("key-%04d", id), ID: id, Mod: id, Create: id, CreateID: id, Version: 1,
 		})
 	}
 	k.Begin(kinetable.Meta{LastID: 1 + keys, Revision: 1 + keys})

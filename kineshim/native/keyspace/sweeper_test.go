@@ -18,7 +18,7 @@ func garbageOf(keys, changes int) (*Keyspace, int64) {
 		for i := range keys {
 			last++
 			k.Index.Append(mvcc.Change{
-				Item: mvcc.Item{Key: fmt.Sprintf("key-%03d", i), ID: last, Mod: last, Create: last, CreateID: last, Version: 1},
+				Key: fmt.Sprintf("key-%03d", i), ID: last, Mod: last, Create: last, CreateID: last, Version: 1,
 			})
 		}
 	}

@@ -77,7 +77,7 @@ func (s *store) commit(deleted bool, keys ...string) {
 	id, revision := s.keys.CommittedID(), s.keys.Committed()+1
 	for _, key := range keys {
 		id++
-		s.keys.Index.Append(mvcc.Change{Item: mvcc.Item{Key: key, ID: id, Mod: revision}, Deleted: deleted})
+		s.keys.Index.Append(mvcc.Change{Key: key, ID: id, Mod: revision, Deleted: deleted})
 	}
 	s.keys.Commit(id, revision)
 }

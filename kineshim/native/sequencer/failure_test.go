@@ -95,7 +95,7 @@ func TestSequencer_FailureAnswersParkedOperations(t *testing.T) {
 func TestSequencer_FailureHidesUncommittedChanges(t *testing.T) {
 	q := bare(t)
 	// in flight
-	q.Keys.Index.Append(mvcc.Change{Item: mvcc.Item{Key: "k", ID: 2, Mod: 2, Create: 2, CreateID: 2, Version: 1}})
+	q.Keys.Index.Append(mvcc.Change{Key: "k", ID: 2, Mod: 2, Create: 2, CreateID: 2, Version: 1})
 	q.inFlight = []*batch{{rows: keyRows("k"), revision: 2}}
 	operations := slices.Repeat([]func(*WriteTxn) error{func(tn *WriteTxn) error {
 		if _, ok := tn.View().Get("k"); !ok {

@@ -23,7 +23,7 @@ func database() *etcddb.File {
 		{Key: "b", Value: []byte("old"), Create: 2, Mod: 3, Version: 2},
 		{Key: "d", Value: []byte("old"), Create: 5, Mod: 5, Version: 1, Lease: 7},
 	}
-	return &etcddb.File{Index: 10, Term: 2, Content: snapshot.Content{
+	return &etcddb.File{Index: 10, Term: 2,
 		Header: snapshot.Header{Revision: 5, Compacted: -1, Keys: 2, Leases: 1},
 		Leases: []snapshot.Lease{{ID: 7, TTL: 60}},
 		Rows: func(_ context.Context, yield func(snapshot.Row) error) error {
@@ -33,8 +33,7 @@ func database() *etcddb.File {
 				}
 			}
 			return nil
-		},
-	}}
+		}}
 }
 
 func logOf(requests ...*request) (entries []Entry) {

@@ -94,7 +94,7 @@ func (s *source) readRevisions(ctx context.Context, h *snapshot.Header) error {
 // kineKey converts a row that kine wrote. Its revisions are row IDs. kine doesn't count versions: 2
 // means changed since it was created.
 func kineKey(name string, id, create int64, created bool) liveKey {
-	k := liveKey{Row: snapshot.Row{Key: name, Create: create, Mod: id, Version: 2}, id: id}
+	k := liveKey{Key: name, Create: create, Mod: id, Version: 2, id: id}
 	if created || create < 1 || create >= id { // some releases of kine don't store it
 		k.Create, k.Version = id, 1
 	}

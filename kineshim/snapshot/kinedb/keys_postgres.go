@@ -76,8 +76,8 @@ func (s *source) listOwn(ctx context.Context, c *snapshot.Content) error {
 			}
 		}
 		s.keys = append(s.keys, liveKey{
-			Row: snapshot.Row{Key: r.Key, Create: r.CreateRevision, Mod: r.Revision, Version: r.Version, Lease: r.Lease},
-			id:  r.ID, bytes: r.Bytes, versioned: r.Key == compactName,
+			Key: r.Key, Create: r.CreateRevision, Mod: r.Revision, Version: r.Version, Lease: r.Lease,
+			id: r.ID, bytes: r.Bytes, versioned: r.Key == compactName,
 		})
 	}
 	c.Header.Access, err = accessOf(meta.Access)
