@@ -8,10 +8,16 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"kineshim/testkit/testenv"
 )
 
 // stage runs the script from which packages and make install take their files, with empty programs.
 func stage(t *testing.T, name, root, prefix string) {
+	if err := testenv.DependOn("../../deploy", "../../docs", "../../CHANGELOG.md"); err != nil {
+		t.Fatal(err)
+	}
+
 	binaries := t.TempDir()
 	for _, program := range []string{"kineshim", "shimctl", "raftwitness"} {
 		for _, file := range []string{program, program + ".licenses"} {

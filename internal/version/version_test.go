@@ -49,6 +49,10 @@ func TestScript_DependsOnlyOnTheCommit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	if err := testenv.DependOn(sources+"/scripts/version.sh", sources+"/.gitattributes"); err != nil {
+		t.Fatal(err)
+	}
+
 	dir := t.TempDir()
 	run := func(script string) string {
 		t.Helper()

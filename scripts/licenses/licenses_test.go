@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"testing/fstest"
+
+	"kineshim/testkit/testenv"
 )
 
 // tree returns a directory with the files. Each contains its own name.
@@ -57,6 +59,10 @@ func TestCollect_GoInstallationWithoutLicense(t *testing.T) {
 
 // This fails as soon as a program links a module without a license, and not only at a release.
 func TestWrite_CoversTheProducts(t *testing.T) {
+	if err := testenv.DependOn("../.."); err != nil {
+		t.Fatal(err)
+	}
+
 	dir := t.TempDir()
 	for program, linksPostgres := range map[string]bool{"kineshim": true, "shimctl": true, "raftwitness": false} {
 		if err := write(dir, "kineshim/cmd/"+program); err != nil {

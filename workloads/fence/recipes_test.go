@@ -28,6 +28,9 @@ func recipe(t *testing.T, heading string) (agent, options string) {
 		if agent, err = filepath.Abs("../../deploy/fence/fence_plug"); err != nil {
 			t.Fatal(err)
 		}
+		if err := testenv.DependOn(agent); err != nil {
+			t.Fatal(err)
+		}
 	} else {
 		testenv.Long(t, "long-test")
 		testenv.Program(t, agent)

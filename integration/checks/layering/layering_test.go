@@ -6,33 +6,43 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"kineshim/testkit/testenv"
 )
+
+// root is the module's directory.
+const root = "../../.."
+
+func goList(t *testing.T, args ...string) string {
+	t.Helper()
+	if err := testenv.DependOn(root); err != nil {
+		t.Fatal(err)
+	}
+
+	out, err := exec.CommandContext(t.Context(), "go", append([]string{"list", "-buildvcs=false"}, args...)...).Output()
+	if err != nil || len(out) == 0 {
+		t.Fatalf("go list %q: %v", args, err)
+	}
+	return string(out)
+}
 
 // dependencies returns all packages that a package of this module depends on.
 func dependencies(t *testing.T, pkg string) []string {
 	t.Helper()
-	out, err := exec.CommandContext(t.Context(), "go", "list", "-buildvcs=false", "-deps", "kineshim/"+pkg).Output()
-	if err != nil {
-		t.Fatalf("go list -deps kineshim/%s: %v", pkg, err)
-	}
-	deps := strings.Fields(string(out))
+	deps := strings.Fields(goList(t, "-deps", "kineshim/"+pkg))
 	return deps[:len(deps)-1] // the package itself comes last
 }
 
 // listPackages returns a field of go list, "Imports" or "Deps", for each package below the folders.
 func listPackages(t *testing.T, field string, folders ...string) map[string][]string {
 	t.Helper()
-	args := []string{"list", "-buildvcs=false", "-f", `{{.ImportPath}} {{join .` + field + ` " "}}`}
+	args := []string{"-f", `{{.ImportPath}} {{join .` + field + ` " "}}`}
 	for _, folder := range folders {
-		args = append(args, "../../../"+folder+"/...")
-	}
-	out, err := exec.CommandContext(t.Context(), "go", args...).Output()
-	if err != nil || len(out) == 0 {
-		t.Fatalf("go list %v: %v", folders, err)
+		args = append(args, root+"/"+folder+"/...")
 	}
 
 	packages := map[string][]string{}
-	for line := range strings.Lines(string(out)) {
+	for line := range strings.Lines(goList(t, args...)) {
 		fields := strings.Fields(line)
 		packages[fields[0]] = fields[1:]
 	}

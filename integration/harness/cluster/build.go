@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"kineshim/testkit/testenv"
 )
 
 // BinDirEnv names the environment variable with the directory of prebuilt binaries.
@@ -67,6 +69,10 @@ func build(ctx context.Context, goCommand string, env []string, dir string, flag
 	if err != nil {
 		return Binaries{}, err
 	}
+	if err := testenv.DependOn(source); err != nil {
+		return Binaries{}, err
+	}
+
 	args := slices.Concat([]string{"build", "-buildvcs=false", "-o", dir + "/"}, flags, programs)
 	cmd := exec.CommandContext(ctx, goCommand, args...)
 	cmd.Dir, cmd.Env = source, slices.Concat(os.Environ(), env, []string{"CGO_ENABLED=0"})
