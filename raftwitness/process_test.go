@@ -131,7 +131,7 @@ func TestIdleWitnessWritesNothing(t *testing.T) {
 	c, w := startWithChild(t, 2*time.Second, "w") // long enough that there are no elections, which cost writes
 	c.initialize()
 	dir, pid := c.nodes["w"].cfg.Dir, w.cmd.Process.Pid
-	for range 3 {
+	testenv.Until(t, "the cluster is idle without an election", func() bool {
 		c.leader()
 		testenv.Until(t, "w hears the leader and has everything", func() bool {
 			n := c.node(c.leader())
@@ -143,7 +143,7 @@ func TestIdleWitnessWritesNothing(t *testing.T) {
 		time.Sleep(idle)
 		if now := c.node("a").Status().Term; now != term {
 			t.Logf("term %d became %d: again", term, now)
-			continue
+			return false
 		}
 		if d := cmp.Diff(files, listing(t, dir)); d != "" {
 			t.Errorf("files have changed: %s", d)
@@ -154,7 +154,6 @@ func TestIdleWitnessWritesNothing(t *testing.T) {
 		if bytes == "write_bytes: 0" {
 			t.Log("the kernel counts no writes to this file system: only the files were compared")
 		}
-		return
-	}
-	t.Skip("the cluster does not come to rest on this machine")
+		return true
+	})
 }

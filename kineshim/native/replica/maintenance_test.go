@@ -83,7 +83,8 @@ func TestHashesShowWhetherTheNodesDiffer(t *testing.T) {
 		return true
 	})
 	if old.ID == 0 || recent.ID == 0 {
-		t.Skip("the random keys don't suffice")
+		t.Fatalf("the replica's index has the rows %d and %d; want one from before the compaction, and one after",
+			old.ID, recent.ID)
 	}
 	table := pg.Admin(t, "hash2")
 	exec := func(sql string, args ...any) {
