@@ -57,7 +57,7 @@ build: $(MANUAL) $(LICENSES) ## build kineshim, raftwitness, shimctl, and devclu
 	@$(if $(LICENSES),$(LICENSES) $(BIN) $(PRODUCTS))
 
 .PHONY: run
-run: setup-run build ## start two servers and a witness on this machine, data in ./run (K3S=1: print the k3s command too)
+run: setup build ## start two servers and a witness on this machine, data in ./run (K3S=1: print the k3s command too)
 	@exec $(BIN)/devcluster --dir $(RUN) $(if $(filter-out 0,$(K3S)),--k3s)
 
 .PHONY: test

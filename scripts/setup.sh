@@ -1,13 +1,15 @@
 #!/usr/bin/env bash
 # Prepares this machine for `make run` and `make test`: Go of go.mod's version or later, and the
 # server binaries of PostgreSQL 14 to 18. PostgreSQL is installed from Debian's packages if it is
-# missing, and as root so are the programs for the tests of volume backups. Nothing else is changed,
-# and the network is not used if everything is present.
+# missing. Nothing else is changed, and the network is not used if everything is present.
 #
-# setup.sh lab also installs what hosts made of network namespaces need (integration/lab), if it
-# runs as root; only root can create them. setup.sh all adds the rest for `make test-all`,
-# setup.sh long for `make long-test` and `make cluster-test`, and setup.sh release for
-# `make release-check`. setup.sh run and setup.sh lint install only what those targets need.
+# As root, an argument installs more:
+#
+#   lab      what volume backups and hosts made of network namespaces need (integration/lab)
+#   all      everything for `make test-all`
+#   long     everything for `make long-test` and `make cluster-test`
+#   release  everything for `make release-check`
+#   lint     only what `make lint` needs, without PostgreSQL
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -175,7 +177,7 @@ if ! dir=$(find_postgres); then
 		"Supported are PostgreSQL $oldest to $newest; found: $(ls -d /usr/lib/postgresql/*/bin 2>/dev/null | tr '\n' ' ')"
 fi
 echo "setup: Go $go_version, PostgreSQL $(major "$dir") in $dir"
-[[ ${1:-} == run ]] || install_volumes
+[[ -z ${1:-} ]] || install_volumes
 case ${1:-} in
 lab) install_lab ;;
 all) install_lab && install_rest ;;

@@ -4,10 +4,6 @@
 setup: ## install PostgreSQL 14-18 if it is missing, check Go
 	@scripts/setup.sh
 
-.PHONY: setup-run
-setup-run:
-	@scripts/setup.sh run
-
 .PHONY: setup-lab
 setup-lab:
 	@scripts/setup.sh lab
@@ -46,7 +42,7 @@ proto: $(TOOLS)/staticcheck ## generate Go code from proto/*.proto (needs protoc
 		--go-grpc_out=proto --go-grpc_opt=paths=source_relative $(notdir $(wildcard proto/*.proto))
 
 .PHONY: recording
-recording: setup-run build ## record the README's failover again, on a temporary cluster like that of make run; use an idle machine
+recording: setup build ## record the README's failover again, on a temporary cluster like that of make run; use an idle machine
 	@go build -buildvcs=false -o $(TOOLS)/record ./integration/cmd/record
 	@exec $(TOOLS)/record -bin $(BIN) -out docs/start/failover.svg
 
