@@ -444,7 +444,7 @@ func (c *cluster) randomFault(r *rand.Rand, round int64) {
 // Each of two kubelets reports its Node's status every five minutes, which is no routine change.
 func TestBackupCost_IdleDay(t *testing.T) {
 	if os.Getenv("KINESHIM_COST") != "1" {
-		t.Skip("make backup-test COST=1 runs it")
+		t.Skip("a measurement: run make backup-test COST=1")
 	}
 	simulate(t, farAway, func(c *cluster) {
 		const every = 150 * time.Second

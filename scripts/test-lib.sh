@@ -20,6 +20,20 @@ touch "$bin/results" "$bin/reasons"
 # Each package has its own test binary. Without debug information, linking takes half as long.
 export GOFLAGS="${GOFLAGS:-} '-ldflags=-s -w'"
 
+# describe_machine prints what results depend on outside the module. A directory's time changes
+# when a program in it is installed, upgraded or removed.
+describe_machine() {
+	local dirs
+	IFS=: read -ra dirs <<<"$PATH"
+	echo "$EUID $(uname -r)"
+	stat -L -c '%n %y' "${dirs[@]}" /usr/lib/postgresql/*/bin "$(pg_config --bindir)" || true # some don't exist
+}
+
+# go test's cache ignores files outside the module, so it would hide an upgrade of PostgreSQL. Its
+# keys always include GODEBUG, in which programs ignore unknown settings.
+machine=$(describe_machine 2>/dev/null | cksum)
+export GODEBUG="kineshimmachine=${machine%% *}${GODEBUG:+,$GODEBUG}"
+
 # except PACKAGE... prints the lines of its input that aren't among the arguments.
 except() { grep -vxF -f <(printf '%s\n' "$@"); }
 
@@ -78,7 +92,8 @@ report() {
 	awk 'NR == 1 { print "the last messages of failed tests:" } NR <= 40' "$bin/reasons"
 	awk -F '\t' -v status="$1" -v took=$((SECONDS - began)) '
 		$1 == "fail" { print "FAILED: " $3 " " $4 }
-		{ count[$1]++; if (!seen[$3]++) packages++ }
+		{ count[$1]++ }
+		$1 != "elsewhere" && !seen[$3]++ { packages++ }
 		END {
 			printf "%s: %d tests passed, %d failed and %d were skipped, in %d packages and %d:%02d minutes\n",
 				status ? "FAIL" : "PASS", count["pass"], count["fail"], count["skip"], packages, took / 60, took % 60

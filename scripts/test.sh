@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # `make test`. It needs only Go and PostgreSQL: no root, and no git history. Arguments are passed on
-# to go test.
+# to go test. Only the cluster always runs; other results come from Go's cache while they are valid.
 #
 # FULL=1 makes it `make test-all`: each step runs more tests, so that none runs twice. With LINT=1,
 # `make lint` runs beside the unit tests.
@@ -16,6 +16,7 @@ readonly voters=kineshim/raftwitness
 
 sets=(quick)
 unit_flags=(-short)
+in_full_flags=()
 simulation_flags=(-run '^TestSimulation$/^scenario$')
 clusters=(./integration/e2e)
 sample=(TestMainJob_FailoverSwitchoverBackupRestore)
@@ -25,6 +26,7 @@ if [[ ${FULL:-} == 1 ]]; then
 	# Tests with real servers must run every time, and go test would spend a minute finding that out:
 	# it checks each file that such a test has opened.
 	unit_flags=(-count=1)
+	in_full_flags=(-count=1)
 	simulation_flags=()
 	# `make release-check` runs the other cluster tests.
 	clusters+=(./integration/e2e/diskfaults ./integration/nemesis)
@@ -51,7 +53,7 @@ run_units() {
 		done | except "${in_full[@]}" "$voters" "$simulation"
 	)
 
-	background servers run_tests -count=1 -p 1 "$@" "${in_full[@]}"
+	background servers run_tests "${in_full_flags[@]}" -p 1 "$@" "${in_full[@]}"
 	run_tests "${unit_flags[@]}" -p $((2 * $(nproc))) "$@" "$voters" "${units[@]}" || code=1
 	join servers || code=1
 	return "$code"

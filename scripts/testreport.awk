@@ -1,6 +1,7 @@
 # Turns the output of `go test -json` back into that of `go test`. For each test, it appends a line to
-# the file `results`: pass, fail or skip, the seconds, the package and the name, separated by tabs.
-# The last messages of a failed test are also appended to the file `reasons`.
+# the file `results`: the outcome, the seconds, the package and the name, separated by tabs. The
+# outcome is pass, fail, skip, or elsewhere for a skip that names the make target that runs the test.
+# Other skips are printed. The last messages of a failed test are also appended to the file `reasons`.
 
 # text is the value of a string field.
 function text(name,    start, s) {
@@ -53,6 +54,8 @@ test != "" && action ~ /^(pass|fail|skip)$/ {
 		reason = last_messages(said[id])
 		if (reason != "") { printf "%s:\n%s", test, reason >> reasons; close(reasons) }
 	}
+	if (action == "skip" && said[id] ~ /run make /) action = "elsewhere"
+	if (action == "skip") printf "%s", said[id]
 	delete said[id]
 	seconds = match($0, /"Elapsed":[0-9.]+/) ? substr($0, RSTART + 10, RLENGTH - 10) + 0 : 0
 	parent = test; sub(/\/.*/, "", parent); parent = package " " parent # whose time excludes its parallel subtests

@@ -156,7 +156,7 @@ func TestSimulation(t *testing.T) {
 func TestExplore(t *testing.T) {
 	minutes := envNumber(t, "SIM_MINUTES", 0)
 	if minutes == 0 {
-		t.Skip("make sim runs it")
+		t.Skip("a long search: run make sim")
 	}
 	var next atomic.Uint64
 	next.Store(envNumber(t, "SIM_FROM", uint64(time.Now().UnixMilli())))

@@ -135,7 +135,7 @@ func killAll(t *testing.T, mutants []mutant) {
 		t.Fatal(err)
 	}
 	if os.Getenv("SIM_MUTANTS") == "" {
-		t.Skip("all patches apply; make sim MUTANTS=1 builds and runs them")
+		t.Skip("all patches apply; to build and test them, run make sim MUTANTS=1")
 	}
 	programs := map[string]string{}
 	for _, m := range mutants {

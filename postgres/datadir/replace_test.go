@@ -61,6 +61,7 @@ func TestClone_SucceedsIfOldDataCannotBeRemoved(t *testing.T) {
 // withDisk calls f in a thread that sees an empty file system mounted at the directory.
 func withDisk(t *testing.T, dir string, f func() error) {
 	t.Helper()
+	testenv.Root(t)
 	unmounted := errors.New("can't mount a file system here")
 	done := make(chan error)
 	go func() {

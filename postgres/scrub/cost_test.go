@@ -36,7 +36,7 @@ func usage(t *testing.T, n *Node) (cpu time.Duration, bytes int64) {
 
 func TestScrubCost_RandomKey(t *testing.T) {
 	if os.Getenv("KINESHIM_COST") != "1" {
-		t.Skip("make damage-test COST=1 runs it")
+		t.Skip("a measurement: run make damage-test COST=1")
 	}
 	t.Setenv("KINESHIM_SLOW", "1")
 	ctx := t.Context()

@@ -134,7 +134,9 @@ func (s *Server) data() string { return filepath.Join(s.Dir, "data") }
 // init creates a database cluster. In a full test run, the first caller leaves a copy in the shared
 // directory, and the others copy it in 10% of initdb's time.
 func (s *Server) init() error {
-	shared := os.Getenv("KINESHIM_BIN_DIR")
+	// The path differs in each run, and doesn't affect results. os.Getenv would make it part of the
+	// key of go test's cache.
+	shared, _ := syscall.Getenv("KINESHIM_BIN_DIR")
 	if shared == "" {
 		return s.initdb()
 	}

@@ -2,9 +2,31 @@ package testenv
 
 import (
 	"flag"
+	"os"
 	"strconv"
 	"testing"
 )
+
+func setShort(t *testing.T, short bool) {
+	if err := flag.Set("test.short", strconv.FormatBool(short)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestRoot_IsLeftOutOfShortRunsUnlessStrict(t *testing.T) {
+	defer setShort(t, testing.Short())
+	setShort(t, true)
+
+	t.Setenv(strictVariable, "")
+	wantResult(t, "skip: needs root: run make test-all, or omit -short", Root)
+
+	want := "pass"
+	if os.Geteuid() != 0 {
+		want = "fail: needs root (KINESHIM_TEST_STRICT=1 forbids skipping)"
+	}
+	t.Setenv(strictVariable, "1")
+	wantResult(t, want, Root)
+}
 
 func TestTiers_AreOptInAndNameTheirTarget(t *testing.T) {
 	const (
@@ -12,12 +34,7 @@ func TestTiers_AreOptInAndNameTheirTarget(t *testing.T) {
 		clusterSkipped = "skip: starts a cluster: run make some-test, or set KINESHIM_SLOW=1 and omit -short"
 		longSkipped    = "skip: a long test: run make some-test, or set KINESHIM_LONG=1"
 	)
-	setShort := func(short bool) {
-		if err := flag.Set("test.short", strconv.FormatBool(short)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	defer setShort(testing.Short())
+	defer setShort(t, testing.Short())
 	for _, c := range []struct {
 		short                           bool
 		slow, long                      string
@@ -28,7 +45,7 @@ func TestTiers_AreOptInAndNameTheirTarget(t *testing.T) {
 		{true, "1", "", slowSkipped, clusterSkipped, longSkipped},
 		{false, "", "1", "pass", "pass", "pass"},
 	} {
-		setShort(c.short)
+		setShort(t, c.short)
 		t.Setenv(slowVariable, c.slow)
 		t.Setenv(longVariable, c.long)
 		wantResult(t, c.wantSlow, func(t testing.TB) { Slow(t, "waits") })

@@ -67,7 +67,7 @@ func TestRun_RetryReadsOnlyWhatResticLacks(t *testing.T) {
 
 func requireCost(t *testing.T) {
 	if os.Getenv("KINESHIM_COST") != "1" {
-		t.Skip("make backup-test COST=1 runs it")
+		t.Skip("a measurement: run make backup-test COST=1")
 	}
 }
 

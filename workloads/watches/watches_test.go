@@ -27,6 +27,7 @@ type machine struct {
 }
 
 func newMachine(t *testing.T) *machine {
+	testenv.Root(t)
 	m, started := &machine{t: t, work: make(chan func())}, make(chan error)
 	go func() {
 		runtime.LockOSThread() // so the thread ends with this goroutine

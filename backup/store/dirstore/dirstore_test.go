@@ -113,6 +113,7 @@ func TestStore_VanishingDirectory(t *testing.T) {
 }
 
 func TestStore_FullOrReadOnly(t *testing.T) {
+	testenv.Root(t)
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=64k"); err != nil {
 		testenv.Lacks(t, "root, to mount a small tmpfs: %v", err)
