@@ -12,7 +12,7 @@ import (
 // Members and shimctl of different versions speak with one another: a number that has another
 // meaning breaks them.
 func TestReleasesAreKept(t *testing.T) {
-	surface.Check(t, "protobuf", items(File_kineshim_proto), items(File_alarms_proto))
+	surface.Wire.Check(t, "protobuf", items(File_kineshim_proto), items(File_alarms_proto))
 }
 
 func items(file protoreflect.FileDescriptor) (items []string) {

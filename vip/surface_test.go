@@ -16,7 +16,7 @@ func TestReleasesAreKept(t *testing.T) {
 		name, _, _ := strings.Cut(v, "=")
 		names = append(names, "environment "+name)
 	}
-	surface.Check(t, "hook", names, surface.Inherited(t, func() string { return hookEnvironment(t) }))
+	surface.Manual.Check(t, "hook", names, surface.Inherited(t, func() string { return hookEnvironment(t) }))
 }
 
 // hookEnvironment returns what env prints in a hook.

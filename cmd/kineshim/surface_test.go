@@ -27,44 +27,52 @@ import (
 
 func TestReleasesAreKept(t *testing.T) {
 	metrics := nodemetrics.New(func() nodemetrics.Sample { return nodemetrics.Sample{} }).Handler()
-	surface.Check(t, "kineshim",
+	exitCodes, files := exitCodesAndFiles(t)
+
+	surface.Manual.Check(t, "kineshim",
 		surface.CommandLine(new(options).rootCommand()),
-		exitCodesAndFiles(t),
+		exitCodes,
 		surface.YAML[config.Node]("kineshim.yaml"),
-		surface.JSON[postgres.Secrets]("secrets.json"),
-		surface.JSON[etcdcluster.PeerClients](etcdcluster.PeerClientsFile),
-		surface.JSON[hostcache.File](hostcache.FileName),
-		surface.JSON[join.Bootstrap]("founding.json"),
-		surface.JSON[join.Request]("join asks"),
-		surface.JSON[join.Answer]("join is told"),
-		surface.JSON[pki.OperatorCredentials]("credentials of an operator"),
 		surface.Pages(t, "http_listen", monitor.NodePages(func() monitor.Health { return monitor.Health{} }, metrics)),
 		surface.JSON[monitor.Health]("http_listen answers"),
 		surface.Metrics(nodemetrics.Metrics()),
 		libraryMetrics(metrics),
 		etcdAPI(t, metrics),
 	)
+	surface.Stored.Check(t, "kineshim",
+		files,
+		surface.JSON[postgres.Secrets]("secrets.json"),
+		surface.JSON[etcdcluster.PeerClients](etcdcluster.PeerClientsFile),
+		surface.JSON[hostcache.File](hostcache.FileName),
+		surface.JSON[join.Bootstrap]("founding.json"),
+		surface.JSON[pki.OperatorCredentials]("credentials of an operator"),
+	)
+	surface.Wire.Check(t, "kineshim",
+		surface.JSON[join.Request]("join asks"),
+		surface.JSON[join.Answer]("join is told"),
+	)
 }
 
-// exitCodesAndFiles are also those of a node that was just enrolled.
-func exitCodesAndFiles(t *testing.T) (items []string) {
+// exitCodesAndFiles returns the exit codes of init, and the files of the node that it has enrolled.
+func exitCodesAndFiles(t *testing.T) (exitCodes, files []string) {
 	path, dir := writeConfig(t, "a", "")
 	done, _ := call("init", "--config", path, "--enrolments", t.TempDir())
 	failed, _ := call("init", "--config", path, "--enrolments", t.TempDir())
 	wrong, _ := call("--nonsense")
 	for when, code := range map[string]int{"done": done, "an error": failed, "called wrongly": wrong} {
-		items = append(items, surface.Exit(when, code)...)
+		exitCodes = append(exitCodes, surface.Exit(when, code)...)
 	}
+
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err == nil && !e.IsDir() {
-			items = append(items, "data_dir has "+path[len(dir)+1:])
+			files = append(files, "data_dir has "+path[len(dir)+1:])
 		}
 		return err
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return items
+	return exitCodes, files
 }
 
 var typeForm = regexp.MustCompile(`(?m)^# TYPE ((?:go|process)_\w+) (\w+)$`)

@@ -17,7 +17,7 @@ import (
 )
 
 func TestReleasesAreKept(t *testing.T) {
-	surface.Check(t, "raftwitness",
+	surface.Manual.Check(t, "raftwitness",
 		surface.CommandLine(new(options).rootCommand()),
 		exitCode("done", "--version"),
 		exitCode("an error", "--config", filepath.Join(t.TempDir(), "none.yaml")),

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"slices"
 	"strings"
 	"testing"
 
@@ -23,7 +24,7 @@ func TestReleasesAreKept(t *testing.T) {
 	root := newRoot(command.NewApp(nil, nil, nil))
 	root.InitDefaultCompletionCmd()
 	environment := []string{"environment " + client.SocketEnv, "environment " + client.CredentialsEnv}
-	surface.Check(t, "shimctl", commandsOf(root), environment, importEnvironment(t), exitCodes(t), jsonOutput(t))
+	surface.Manual.Check(t, "shimctl", commandsOf(root), environment, importEnvironment(t), exitCodes(t), jsonOutput(t))
 }
 
 // commandsOf lists a command and its flags, and recursively its subcommands.
@@ -89,6 +90,9 @@ func jsonOutput(t *testing.T) (items []string) {
 		items = append(items, surface.Document(t, name+" -o json",
 			shimctl.Invoke(t, s, "", append(args, "-o", "json")...).Stdout)...)
 	}
+	// The manual shows nothing of the state that servers exchange. surface.Wire has its fields.
+	items = slices.DeleteFunc(items, func(item string) bool { return strings.Contains(item, " nodes[].state.") })
+
 	report := finding.Report{Node: "a", Cluster: "c-7f3a", Other: "b", Failed: true, Findings: []finding.Finding{
 		{Check: "ports", Level: finding.Fail, Found: "timeout", Do: []string{"open the port"}}}}
 	var out bytes.Buffer

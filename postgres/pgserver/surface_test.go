@@ -9,6 +9,6 @@ import (
 )
 
 func TestReleasesAreKept(t *testing.T) {
-	surface.Check(t, "postgres", surface.JSON[statedir.DataMarker]("data.json"),
+	surface.Stored.Check(t, "postgres", surface.JSON[statedir.DataMarker]("data.json"),
 		surface.JSON[postgres.Promotion]("promotion.json"), surface.JSON[statedir.Damage]("damaged.json"))
 }

@@ -8,6 +8,6 @@ import (
 
 // A later version reads the files of an earlier one.
 func TestReleasesAreKept(t *testing.T) {
-	surface.Check(t, "raft identity.json", surface.JSON[Identity](""))
-	surface.Check(t, "raft enrolment", surface.JSON[Enrolment](""))
+	surface.Stored.Check(t, "raft identity.json", surface.JSON[Identity](""))
+	surface.Stored.Check(t, "raft enrolment", surface.JSON[Enrolment](""))
 }

@@ -8,6 +8,6 @@ import (
 
 // Voters of different versions talk to each other.
 func TestReleasesAreKept(t *testing.T) {
-	surface.Check(t, "raft hello", surface.JSON[hello](""))
-	surface.Check(t, "raft reply", surface.JSON[Reply](""))
+	surface.Wire.Check(t, "raft hello", surface.JSON[hello](""))
+	surface.Wire.Check(t, "raft reply", surface.JSON[Reply](""))
 }

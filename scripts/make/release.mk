@@ -39,8 +39,8 @@ release-check: ## as root, run the long tests that have no result yet, or have f
 		-minutes $(call quote,$(or $(MINUTES),0)) -out $(call quote,$(or $(OUT),$(DIST)/release-check))
 
 .PHONY: surface
-surface: ## for RELEASE=1.2.0, list what the code here offers in testkit/surface/: from then on tests fail when any of it is taken away
-	@[[ -n "$(RELEASE)" ]] || { echo "which release? make surface RELEASE=1.2.0" >&2; exit 1; }
-	@read=$$(mktemp); trap 'rm -f "$$read"' EXIT; \
-		KINESHIM_SURFACE="$$read" go test -count=1 -run '^TestReleasesAreKept$$' ./cmd/... ./postgres/... ./vip ./status/alarm ./proto ./raftwitness/...; \
-		LC_ALL=C sort -u "$$read" >"testkit/surface/$(RELEASE).txt"
+surface: ## for a release, list what the code here offers in testkit/surface/: from then on tests fail when any of it is taken away
+	@lists=$$(mktemp -d); trap 'rm -rf "$$lists"' EXIT; \
+		cp testkit/surface/stored.txt "$$lists"; \
+		KINESHIM_SURFACE="$$lists" go test -count=1 -run '^TestReleasesAreKept$$' ./cmd/... ./postgres/... ./vip ./status/alarm ./proto ./raftwitness/...; \
+		for list in manual stored wire; do LC_ALL=C sort -u "$$lists/$$list.txt" >"testkit/surface/$$list.txt"; done

@@ -16,7 +16,7 @@ func TestReleasesAreKept(t *testing.T) {
 	// which field an environment variable holds.
 	msg := Message{Kind: "kind", State: "state", Headline: "headline", Act: true, Why: []string{"why"},
 		Do: []string{"do"}, Since: anyTime, Until: anyTime, LeftOut: 1, Node: "node", Cluster: "cluster", Text: "text"}
-	surface.Check(t, "alarm", kindsAndStates(), webhookInput(t, msg), commandInput(t, msg))
+	surface.Manual.Check(t, "alarm", kindsAndStates(), webhookInput(t, msg), commandInput(t, msg))
 }
 
 func kindsAndStates() (items []string) {

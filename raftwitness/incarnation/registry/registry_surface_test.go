@@ -8,5 +8,5 @@ import (
 
 // A later version opens what an earlier one has stored.
 func TestReleasesAreKept(t *testing.T) {
-	surface.Check(t, "raft lives.json", surface.JSON[contents](""))
+	surface.Stored.Check(t, "raft lives.json", surface.JSON[contents](""))
 }
