@@ -18,7 +18,7 @@ import (
 	"kineshim/raftwitness/join"
 )
 
-var errDryRun = errors.New("--dry-run only works with init, and with join by token. Nothing was changed")
+var errDryRun = errors.New("--dry-run only works with tokens, not with enrollment files. Nothing was changed")
 
 func (o *options) rootCommand() *cobra.Command {
 	root := &cobra.Command{
@@ -50,13 +50,6 @@ hands over the primary's role, then stops. Commands for a running cluster are in
 	o.addOverrides(root.Flags())
 	root.AddCommand(o.initCommand(), o.joinCommand(), o.tokenCommand(), o.operatorCommand(), o.cleanUpCommand(),
 		o.reloadCommand())
-	for _, cmd := range append([]*cobra.Command{root}, root.Commands()...) {
-		if cmd.Flags().Lookup("dry-run") == nil { // an error, where other commands' flags only get a warning
-			cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "")
-			cmd.Flags().Lookup("dry-run").Hidden = true
-			cmd.Args = cobra.MatchAll(o.refuseDryRun, cmd.Args)
-		}
-	}
 	return root
 }
 
@@ -324,13 +317,6 @@ func (o *options) requireConfig(_ *cobra.Command, args []string) error {
 		return errors.New("--config is missing")
 	}
 	return refuseArguments(args)
-}
-
-func (o *options) refuseDryRun(*cobra.Command, []string) error {
-	if o.DryRun {
-		return errDryRun
-	}
-	return nil
 }
 
 func refuseArguments(args []string) error {

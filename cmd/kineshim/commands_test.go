@@ -30,7 +30,7 @@ func expectAbsent(t *testing.T, paths ...string) {
 	}
 }
 
-func TestCommandLine_SpellingsOfReleases(t *testing.T) {
+func TestCommandLine_ExitCodesAndHelp(t *testing.T) {
 	pgbin.Require(t)
 	path, _ := writeConfig(t, "a", "")
 	for _, c := range []struct {
@@ -38,21 +38,19 @@ func TestCommandLine_SpellingsOfReleases(t *testing.T) {
 		code int
 		want string
 	}{
-		{"-config FILE -check", 0, "is valid"},
-		{"-check=1 -config=FILE --dry-run=false --", 0, "is valid"},
-		{"clean-up -config FILE", 0, ""},
-		{"-config FILE clean-up", 0, ""},
-		{"clean-up --config FILE --name x", 0, `--name is ignored, because it is not a flag of "kineshim clean-up"`},
-		{"clean-up --config /none --config FILE", 0, `--config is repeated: "` + path + `" replaces "/none"`},
-		{"join -- -b.json --config FILE", 1, "-b.json"},
+		{"--config FILE --check", 0, "is valid"},
+		{"--config FILE clean-up", 0, ""},
+		{"-config FILE", 2, "in -config"},
+		{"clean-up --config FILE --name x", 2, "unknown flag: --name"},
+		{"clean-up --config FILE --dry-run", 2, "unknown flag: --dry-run"},
+		{"join --config FILE -- -b.json", 1, "-b.json"},
 		{"--config -h", 1, "open -h"},
 		{"-h", 0, "Available Commands"},
-		{"-help --nonsense", 0, "Available Commands"},
-		{"token --h", 0, "--for role"},
+		{"token --help", 0, "--for role"},
 		{"help init", 0, "--vip address"},
 		{"__complete jo", 0, "join\tjoin a cluster"},
 		{"__completeNoDesc init --adv", 0, "--advertise\n"},
-		{"-version", 0, version.Version},
+		{"--version", 0, version.Version},
 		{"operator --version a b", 0, version.Version},
 		{"clean-up", 2, "--config is missing"},
 		{"--check", 2, "--config is missing"},

@@ -299,7 +299,7 @@ func TestDryRun_ChangesNothing(t *testing.T) {
 	}
 	for _, args := range [][]string{{"init", "--enrolments", "x", "--dry-run"}, {"join", "--dry-run", "b.json"},
 		{"token", "--dry-run"}, {"operator", "anna", "--dry-run"}, {"clean-up", "--config", "x", "--dry-run"}} {
-		if code, out := call(args...); code != 2 || !strings.Contains(out, "--dry-run only works with init") {
+		if code, out := call(args...); code != 2 || !strings.Contains(out, "--dry-run") {
 			t.Errorf("%q: exit %d, %s", args, code, out)
 		}
 	}

@@ -42,13 +42,10 @@ rarely writes to disk. Without a command, it runs the witness in --config.`
 // configuredCommand returns a command that needs an existing configuration. With --check, it only
 // checks that.
 func (o *options) configuredCommand(use, short string, f func(*cobra.Command) error) *cobra.Command {
-	cmd := &cobra.Command{
+	return &cobra.Command{
 		Use: use, Short: short,
 		Args: func(cmd *cobra.Command, args []string) error {
-			switch {
-			case o.DryRun:
-				return errDryRun
-			case len(args) == 0 && o.Config == "" && !cmd.HasParent():
+			if len(args) == 0 && o.Config == "" && !cmd.HasParent() {
 				return errors.New("--config is missing")
 			}
 			return cobra.NoArgs(cmd, args)
@@ -60,14 +57,6 @@ func (o *options) configuredCommand(use, short string, f func(*cobra.Command) er
 			return f(cmd)
 		}),
 	}
-	o.addHiddenDryRun(cmd)
-	return cmd
-}
-
-// addHiddenDryRun lets a command refuse --dry-run, where other commands' flags only get a warning.
-func (o *options) addHiddenDryRun(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "")
-	cmd.Flags().Lookup("dry-run").Hidden = true
 }
 
 func (o *options) statusCommand() *cobra.Command {

@@ -31,15 +31,15 @@ func TestCommandLine_ExitCodesAndValidation(t *testing.T) {
 		code int
 		want string
 	}{
-		{"-config good -check", 0, "is valid"},
-		{"reload -config=good -check", 0, "is valid"},
-		{"status -config=good -check", 1, "set http_listen"},
+		{"--config good --check", 0, "is valid"},
+		{"reload --config=good --check", 0, "is valid"},
+		{"status --config=good --check", 1, "set http_listen"},
 		{"join w.json --config good --check", 0, "is valid"},
 		{"--config good --check join", 0, "is valid"},
-		{"--config good --check --name x", 0, "--name is ignored"},
-		{"-help", 0, "notify-test"},
+		{"--config good --check --name x", 2, "unknown flag: --name"},
+		{"--help", 0, "notify-test"},
 		{"join -h", 0, "--advertise address"},
-		{"join -version", 0, version.Version},
+		{"join --version", 0, version.Version},
 		{"", 2, "--config is missing"},
 		{"status more", 2, "more"},
 		{"--config typo --check", 1, "is neither an IP address"},

@@ -65,7 +65,7 @@ func TestDryRun_IsNeverIgnored(t *testing.T) {
 		{"--config", "w.yaml", "--dry-run"}} {
 		var out bytes.Buffer
 		if code := run(context.Background(), args, strings.NewReader(""), &out, &out); code != 2 ||
-			!strings.Contains(out.String(), "--dry-run is for join with a token") {
+			!strings.Contains(out.String(), "--dry-run") {
 			t.Errorf("%q: exit %d: %s", args, code, &out)
 		}
 	}

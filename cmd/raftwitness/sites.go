@@ -50,28 +50,16 @@ func (o *options) selectSite(text string) (selection, error) {
 	return selection{cfg.DataDir, site, all}, err
 }
 
-// siteArgs requires n arguments. It refuses --dry-run, which would otherwise only get a warning.
-func (o *options) siteArgs(cmd *cobra.Command, n int) {
-	o.addHiddenDryRun(cmd)
-	cmd.Args = func(cmd *cobra.Command, args []string) error {
-		if o.DryRun {
-			return errDryRun
-		}
-		return cobra.ExactArgs(n)(cmd, args)
-	}
-}
-
 func (o *options) renameCommand() *cobra.Command {
-	cmd := &cobra.Command{
+	return &cobra.Command{
 		Use:   "rename SITE NAME",
 		Short: "set the name under which this witness shows a cluster",
 		Long: `rename sets a site's name in this witness's status, page, metrics and alarms. SITE is its current
 name, or its cluster ID.`,
 		Example: "  raftwitness rename 3f9c2a7d51e0b846 shop-12",
+		Args:    cobra.ExactArgs(2),
 		RunE:    o.siteAction(rename),
 	}
-	o.siteArgs(cmd, 2)
-	return cmd
 }
 
 func rename(cmd *cobra.Command, s selection) error {
@@ -94,9 +82,9 @@ machine. The other clusters aren't interrupted. SITE is a site's name, or its cl
 
 If the cluster is still in use, give it another witness first, with "shimctl witness replace".`,
 		Example: "  raftwitness leave shop-12 --yes",
+		Args:    cobra.ExactArgs(1),
 		RunE:    o.siteAction(func(cmd *cobra.Command, s selection) error { return leave(cmd, s, confirmed) }),
 	}
-	o.siteArgs(cmd, 1)
 	cmd.Flags().BoolVar(&confirmed, "yes", false, "confirm that the cluster no longer needs this witness")
 	return cmd
 }

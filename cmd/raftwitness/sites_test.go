@@ -357,7 +357,7 @@ func TestSites_RefusedCommandsChangeNothing(t *testing.T) {
 	must(t, err)
 
 	h.run(1, "--yes", "leave", "first")
-	h.run(2, "Nothing was changed", "leave", "first", "--yes", "--dry-run")
+	h.run(2, "unknown flag: --dry-run", "leave", "first", "--yes", "--dry-run")
 	h.run(0, "", "leave", "first", "--yes", "--check")
 	h.run(1, "has no site", "leave", "", "--yes")
 	h.run(1, "already has this name", "rename", "first", "Second")

@@ -1,5 +1,4 @@
-// Package cli runs the cobra commands of kineshim and raftwitness. It accepts the command lines of
-// the releases that parsed them with package flag, and maps errors to exit codes.
+// Package cli runs the cobra commands of kineshim and raftwitness, and maps errors to exit codes.
 package cli
 
 import (
@@ -47,7 +46,7 @@ func Warner(cmd *cobra.Command) func(string) {
 }
 
 // Run executes args, without the program's name, and returns the exit code. root must have the
-// persistent flag --version.
+// persistent flag --version, and each command must have Args.
 func Run(ctx context.Context, root *cobra.Command, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	root.SetIn(stdin)
 	root.SetOut(termsafe.New(stdout))
@@ -82,22 +81,23 @@ func execute(ctx context.Context, root *cobra.Command, args []string) (*cobra.Co
 	if err := textinput.CheckFlags(args); err != nil {
 		return root, err
 	}
-	root.InitDefaultHelpCmd()
-	if len(args) > 0 && strings.HasPrefix(args[0], cobra.ShellCompRequestCmd) { // the line is incomplete
-		root.SetArgs(args)
-		return root, root.ExecuteContext(ctx)
+
+	root.Args = cobra.MatchAll(exitForVersion, root.Args)
+	for _, cmd := range root.Commands() {
+		cmd.Args = cobra.MatchAll(exitForVersion, cmd.Args)
 	}
-	l, err := split(root, args)
-	switch {
-	case l.help:
-		l.cmd.InitDefaultHelpFlag()
-		return l.cmd, l.cmd.Help()
-	case err != nil:
-		return l.cmd, err
-	case l.isSet("version"):
-		_, err := fmt.Fprintln(root.OutOrStdout(), version.Version)
-		return l.cmd, err
+
+	root.SetArgs(append([]string{}, args...)) // for nil, cobra would read os.Args
+	return root.ExecuteContextC(ctx)
+}
+
+// exitForVersion prints only the version, which scripts read. Cobra's own flag would add the program's name.
+func exitForVersion(cmd *cobra.Command, _ []string) error {
+	if asked, err := cmd.Flags().GetBool("version"); !asked {
+		return err
 	}
-	root.SetArgs(l.forCobra())
-	return l.cmd, root.ExecuteContext(ctx)
+	if _, err := fmt.Fprintln(cmd.OutOrStdout(), version.Version); err != nil {
+		return Exit{exitFailed, err}
+	}
+	return Exit{}
 }

@@ -16,17 +16,19 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"kineshim/internal/cli"
 	"kineshim/status/monitor"
 )
 
-// CommandLine returns the commands of kineshim or raftwitness, and the flags, each of which is
-// accepted with any command.
+// CommandLine returns the commands of kineshim or raftwitness, and the flags of all of them.
 func CommandLine(root *cobra.Command) (items []string) {
+	var flags pflag.FlagSet
+	flags.AddFlagSet(root.LocalFlags())
 	for _, c := range root.Commands() {
 		items = append(items, "command "+c.Name())
+		flags.AddFlagSet(c.LocalFlags())
 	}
-	cli.Flags(root).VisitAll(func(f *pflag.Flag) {
+
+	flags.VisitAll(func(f *pflag.Flag) {
 		items = append(items, "flag --"+f.Name+": "+WithDefault(f.Value.Type(), f.DefValue))
 	})
 	return items
