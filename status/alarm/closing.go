@@ -64,7 +64,7 @@ func (n *Notifier) reconcile(now time.Time) {
 			}
 		}
 		if c.failing && !slices.ContainsFunc(all, func(a announcement) bool { return a.awaits(k, n.cfg.Self.Name) }) {
-			c.Elsewhere = false // it was closed, but it is still a problem, or again
+			c.Skipped = false // it was closed, but it is still a problem, or again
 		}
 	}
 }

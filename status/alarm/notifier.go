@@ -258,7 +258,7 @@ func (n *Notifier) takeTurns(all []Kind, due map[*target][]Kind, now time.Time) 
 	held = map[Kind]bool{}
 	for _, k := range all {
 		m := n.state.Conditions[k]
-		if m.Cut = cut && k == NobodyServes; m.Cut && m.Open {
+		if m.CutOff = cut && k == NobodyServes; m.CutOff && m.Open {
 			m.Facts.Headline = cutOff(n.cfg.Self.Name, others)
 		}
 		v := turn(n.cfg.Self, k, *m, others, now)
@@ -269,8 +269,8 @@ func (n *Notifier) takeTurns(all []Kind, due map[*target][]Kind, now time.Time) 
 		switch {
 		case v == skip:
 			n.state.skip(k)
-		case v == wait && m.waiting.IsZero():
-			m.waiting = now
+		case v == wait && m.waitingSince.IsZero():
+			m.waitingSince = now
 		}
 	}
 	return held

@@ -35,7 +35,7 @@ func (a *alarmState) observe(self string, v View, after map[Kind]time.Duration, 
 	switch c := a.Conditions[NobodyServes]; {
 	case c.Open && !outage.Open:
 		c.Epoch = v.Record.Epoch
-	case !c.Open && outage.Open && c.Cut && (v.Record.Primary != self || v.Record.Epoch != c.Epoch):
+	case !c.Open && outage.Open && c.CutOff && (v.Record.Primary != self || v.Record.Epoch != c.Epoch):
 		a.skip(NobodyServes)
 	}
 }
@@ -149,7 +149,7 @@ func (c *condition) noteFiring(firing, unresolved health.Report, before conditio
 	hasNewCase := c.noteCases(firing, fired)
 	if (changed || hasNewCase) && before.Open && before.Fired != nil {
 		c.Changes++
-		c.Elsewhere, c.waiting = false, time.Time{} // the member that sent it may be gone
+		c.Skipped, c.waitingSince = false, time.Time{} // the member that sent it may be gone
 	}
 	c.OutageOver = !impact.IsOutage() && (c.OutageOver || c.Impact.IsOutage())
 	c.Fired, c.Impact = fired, impact
@@ -223,8 +223,8 @@ func (a *alarmState) updateTakeovers(all []takeover, available bool, now time.Ti
 		if !available && now.Sub(t.at).Abs() < takeoverTime {
 			return
 		}
-		*c = condition{From: t.at, Until: t.at, Count: c.Count + 2, Epoch: t.epoch,
-			Facts: t.facts(), missed: t.at.Before(a.started)}
+		*c = condition{From: t.at, Until: t.at, Count: c.Count + countPerIncident, Epoch: t.epoch,
+			Facts: t.facts(), predatesStart: t.at.Before(a.started)}
 		if now.Sub(t.at) > staleAfter {
 			a.skip(FailedOver)
 		}

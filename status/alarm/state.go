@@ -12,18 +12,14 @@ const (
 	// clearAfter is the longest time that a problem must be absent before it counts as resolved. It
 	// keeps a flapping problem from sending a message each time.
 	clearAfter = time.Minute
-	// perHour limits the messages of one kind to one target, except for those that announce an outage
-	// or a power cut, or end what was announced. failoversPerHour allows for an evening of drills.
-	perHour, failoversPerHour = 4, 12
-	// After flappingPerHour messages, a recovery must last stableAfter before it is sent.
-	flappingPerHour, stableAfter = 12, 3 * time.Minute
 	// staleAfter is the age at which a failover is no longer reported, for example when alarms are
 	// re-enabled after months.
 	staleAfter = 24 * time.Hour
 )
 
-// alarmState is the state of a member's alarms, and what it has sent. It has no clock and does no
-// I/O.
+// alarmState is the state of a member's alarms, and what it has sent. It has no clock and does no I/O.
+// observe updates Conditions from a health report, due compares them with Targets to find the messages
+// to send, and markSent updates Targets. The exported fields are stored across restarts.
 type alarmState struct {
 	// Cluster is the ID of the cluster that the rest is about.
 	Cluster string `json:"cluster"`
@@ -31,9 +27,10 @@ type alarmState struct {
 	Began time.Time `json:"began"`
 	// Repaired is the time of the last repair that Conditions covers.
 	Repaired time.Time `json:"repaired,omitzero"`
-	// Conditions has an entry for each kind. Targets records what each target was last sent.
-	Conditions map[Kind]*condition           `json:"matters"`
-	Targets    map[string]map[Kind]*lastSent `json:"targets"`
+	// Conditions has an entry for each kind.
+	Conditions map[Kind]*condition `json:"matters"`
+	// Targets has what each target was last sent, by the target's name and the kind.
+	Targets map[string]map[Kind]*lastSent `json:"targets"`
 	// Failures has the last failure of each target that is failing.
 	Failures map[string]Failure `json:"failures,omitempty"`
 
@@ -41,232 +38,186 @@ type alarmState struct {
 	started time.Time
 }
 
-// condition is the state of one kind of alarm.
+// condition is the state of one kind of alarm. An incident opens once a problem has lasted long enough
+// to fire, and closes once the problem is observed to be over.
 type condition struct {
-	// Open means that the problem has lasted long enough to fire.
+	// Open is true during an incident.
 	Open bool `json:"open,omitempty"`
 	// From and Until are the times of the current or last incident. Until is zero while it is open.
 	From  time.Time `json:"from,omitzero"`
 	Until time.Time `json:"until,omitzero"`
-	// Count increases whenever Open changes.
+	// Count increases whenever Open changes, so a whole incident adds countPerIncident.
 	Count int `json:"count,omitempty"`
-	// Facts are the latest ones from while the problem existed.
+	// Facts describe the problem, as of the last check that saw it.
 	Facts Facts `json:"facts,omitzero"`
-	// Fired has, by key, when each condition began to fire, until it is observed to be OK. Impact is the
-	// worst of those that fire. Older releases store neither.
-	Fired  map[string]time.Time `json:"fired,omitempty"`
-	Impact health.Impact        `json:"impact,omitempty"`
-	// Cases has the last health.Condition.Cases of those in Fired that have any.
+	// Fired has the time at which each health condition began to fire, by its key. An entry stays until
+	// that condition is observed to be OK. Files of early releases lack Fired and Impact.
+	Fired map[string]time.Time `json:"fired,omitempty"`
+	// Impact is the worst impact among the health conditions that fire.
+	Impact health.Impact `json:"impact,omitempty"`
+	// Cases has the last health.Condition.Cases of the entries in Fired that have any.
 	Cases map[string][]string `json:"cases,omitempty"`
-	// OutageOver means that the incident included an outage, and that only lesser problems are left.
+	// OutageOver is true if the incident included an outage, and only lesser problems are left.
 	OutageOver bool `json:"outageOver,omitempty"`
 	// Changes counts the changes within the incident that are worth another message.
 	Changes int `json:"changes,omitempty"`
 	// Epoch is the cluster's epoch at the start of the incident, or after the last failover.
 	Epoch uint64 `json:"epoch,omitempty"`
-	// Elsewhere means that another member reports this incident, or that it needs no report.
-	Elsewhere bool `json:"elsewhere,omitempty"`
-	// Cut means that no other member was reachable, so the datastore's availability is unknown.
-	Cut bool `json:"cut,omitempty"`
+	// Skipped is true if another member reports this incident, or if it needs no report.
+	Skipped bool `json:"elsewhere,omitempty"`
+	// CutOff is true if no other member was reachable, so the datastore's availability is unknown.
+	CutOff bool `json:"cut,omitempty"`
 
-	// failing means that the last check saw the problem. An open one may also be unknown.
+	// failing is true if the last check saw the problem. An incident also stays open while a check's
+	// result is unknown.
 	failing bool
-	// firingSince and clearSince are when the problem appeared and disappeared; zero if it hasn't.
-	// Short gaps in the problem move firingSince forward.
-	firingSince, clearSince time.Time
-	// firstFailed is when the problem really appeared. It is valid while firingSince is.
+	// firingSince is when the delay before an incident began; zero without a problem. Short gaps in the
+	// problem move it forward.
+	firingSince time.Time
+	// firstFailed is when the problem appeared, regardless of gaps. It is valid while firingSince is.
 	firstFailed time.Time
-	// waiting is when this member started waiting for another one to send.
-	waiting time.Time
-	// missed means that the incident predates this process, so others have had time to report it.
-	missed bool
+	// clearSince is when the problem disappeared; zero if it hasn't.
+	clearSince time.Time
+	// waitingSince is when this member started waiting for another one to send.
+	waitingSince time.Time
+	// predatesStart is true if the incident is older than this process, so others may have reported it.
+	predatesStart bool
 }
 
-// lastSent is what a target was last sent about one kind.
-type lastSent struct {
-	// Open is what the last message said, and Count and From are the condition's at that time.
-	Open  bool      `json:"open,omitempty"`
-	Count int       `json:"count,omitempty"`
-	From  time.Time `json:"from,omitzero"`
-	Until time.Time `json:"until,omitzero"`
-	// Impact and Changes are the condition's too.
-	Impact  health.Impact `json:"impact,omitempty"`
-	Changes int           `json:"changes,omitempty"`
-	// Announced is the At of its announcement, while it is open.
-	Announced time.Time `json:"announced,omitzero"`
-	// Sent are the times of the messages within the last hour.
-	Sent []time.Time `json:"sent,omitempty"`
-
-	// switchedOff means that the last message reported a power cut.
-	switchedOff bool
-}
+// countPerIncident is what an incident adds to condition.Count, by opening and closing.
+const countPerIncident = 2
 
 func (c *condition) switchedOff() bool {
 	return slices.Contains(c.Facts.Codes, health.ServerSwitchedOff)
 }
 
-// prepare creates missing entries. New targets get no messages about past incidents. The state is
-// reset if the machine has joined another cluster.
+// lastSent is what a target was last sent about one kind.
+type lastSent struct {
+	// These fields are copies of the condition's, from the time of the last message.
+	Open    bool          `json:"open,omitempty"`
+	Count   int           `json:"count,omitempty"`
+	From    time.Time     `json:"from,omitzero"`
+	Until   time.Time     `json:"until,omitzero"`
+	Impact  health.Impact `json:"impact,omitempty"`
+	Changes int           `json:"changes,omitempty"`
+
+	// Announced identifies the open alarm's entry in the journal; see announcement.At.
+	Announced time.Time `json:"announced,omitzero"`
+	// Sent has the times of the messages within the last hour, for the rate limit.
+	Sent []time.Time `json:"sent,omitempty"`
+
+	// switchedOff is true if the last message reported a power cut.
+	switchedOff bool
+}
+
+// prepare gives a loaded state an entry for each kind and target. It resets the state if the machine
+// has joined another cluster.
 func (a *alarmState) prepare(cluster string, targets []string, now time.Time) {
 	if a.Conditions == nil || a.Cluster != cluster {
 		*a = alarmState{Cluster: cluster, Began: now, Conditions: map[Kind]*condition{}}
 	}
 	a.started = now
-	old := a.Targets
-	a.Targets = map[string]map[Kind]*lastSent{}
+
 	for _, k := range kinds {
 		if a.Conditions[k] == nil {
 			a.Conditions[k] = &condition{}
 		}
-		for _, name := range targets {
-			if a.Targets[name] == nil {
-				a.Targets[name] = map[Kind]*lastSent{}
-			}
-			n := old[name][k]
-			if shared := old["mail"][k]; n == nil && shared != nil && strings.HasPrefix(name, "mail.") {
-				n = new(*shared) // earlier releases have one entry for all recipients
-				n.Sent = slices.Clone(n.Sent)
-			}
-			if n == nil {
-				n = &lastSent{Count: a.Conditions[k].Count}
-			}
-			a.Targets[name][k] = n
+	}
+
+	configured := map[string]map[Kind]*lastSent{}
+	for _, target := range targets {
+		configured[target] = map[Kind]*lastSent{}
+		for _, k := range kinds {
+			configured[target][k] = a.storedOrNew(target, k)
 		}
 	}
+	a.Targets = configured
 }
 
-// significant returns the state without the texts of open incidents. Those contain numbers that
-// change with each check, such as free space, and aren't worth writing to an SD card every ten
-// seconds.
+// storedOrNew returns what a target was last sent. A new target gets no messages about past incidents.
+func (a *alarmState) storedOrNew(target string, k Kind) *lastSent {
+	if stored := a.Targets[target][k]; stored != nil {
+		return stored
+	}
+
+	// Files of early releases have one entry for all mail recipients.
+	shared := a.Targets["mail"][k]
+	if shared != nil && strings.HasPrefix(target, "mail.") {
+		own := *shared
+		own.Sent = slices.Clone(shared.Sent)
+		return &own
+	}
+	return &lastSent{Count: a.Conditions[k].Count}
+}
+
+// significant returns the state without the texts of open incidents and of failures. Those contain
+// numbers that change with each check, such as free space, and aren't worth writing to an SD card
+// every ten seconds.
 func (a *alarmState) significant() alarmState {
-	e := *a
-	e.Conditions = map[Kind]*condition{}
+	reduced := *a
+
+	reduced.Conditions = map[Kind]*condition{}
 	for k, c := range a.Conditions {
-		one := *c
-		if one.Open {
-			one.Facts = Facts{}
+		copied := *c
+		if copied.Open {
+			copied.Facts = Facts{}
 		}
-		e.Conditions[k] = &one
+		reduced.Conditions[k] = &copied
 	}
-	e.Failures = map[string]Failure{}
-	for name, f := range a.Failures {
-		e.Failures[name] = Failure{Since: f.Since}
+
+	reduced.Failures = map[string]Failure{}
+	for target, failure := range a.Failures {
+		reduced.Failures[target] = Failure{Since: failure.Since}
 	}
-	return e
+	return reduced
 }
 
 // skip stops this member from reporting the incident. Targets that it has already notified still
 // get the resolution.
 func (a *alarmState) skip(k Kind) {
 	c := a.Conditions[k]
-	c.Elsewhere = true
-	c.waiting = time.Time{}
-	for _, all := range a.Targets {
-		if n := all[k]; !n.Open {
-			n.Count = c.Count
+	c.Skipped = true
+	c.waitingSince = time.Time{}
+
+	for _, byKind := range a.Targets {
+		if last := byKind[k]; !last.Open {
+			last.Count = c.Count
 		}
 	}
-}
-
-// due returns the kinds to send to the target now, in order, and those that the rate limit delays.
-func (a *alarmState) due(target string, now time.Time) (soon, later []Kind) {
-	for _, k := range kinds {
-		c, n := a.Conditions[k], a.Targets[target][k]
-		n.forget(now)
-		firing := c.Open && c.failing
-		began := firing && !n.Open && !c.Elsewhere
-		// The target was last told about an earlier incident, or an earlier stage of this one.
-		again := firing && n.Open && c.Count != n.Count
-		changed := again || firing && n.Open && c.Changes != n.Changes
-		outage := c.Impact.IsOutage() && (began || changed && c.Impact.Rank() > n.Impact.Rank())
-		outageOver := began && c.OutageOver || changed && n.Impact.IsOutage() && !c.Impact.IsOutage()
-		urgent := outage || outageOver || c.switchedOff() && (began || again || changed && !n.switchedOff)
-		resolved := !c.Open && !a.firingAgain(k)
-		passed := resolved && !n.Open && c.Count >= n.Count+2
-		over := resolved && n.Open && (len(n.Sent) < flappingPerHour || now.Sub(c.Until).Abs() >= stableAfter)
-		switch {
-		case !began && !changed && !urgent && !passed && !over:
-		case len(n.Sent) < perHour, k == FailedOver && len(n.Sent) < failoversPerHour, urgent, over:
-			soon = append(soon, k)
-		default:
-			later = append(later, k)
-		}
-	}
-	return soon, later
-}
-
-// firingAgain reports whether a resolved problem has returned but isn't firing yet. A pending
-// resolution message would then be false. An outage implies that failover isn't armed.
-func (a *alarmState) firingAgain(k Kind) bool {
-	return !a.Conditions[k].firingSince.IsZero() || k == NotArmed && !a.Conditions[NobodyServes].firingSince.IsZero()
-}
-
-// forget removes the messages from more than an hour ago, and those from the future: a Raspberry Pi
-// has no clock while it is off.
-func (n *lastSent) forget(now time.Time) {
-	n.Sent = slices.DeleteFunc(n.Sent, func(t time.Time) bool { return now.Sub(t) >= time.Hour || now.Before(t) })
 }
 
 // markSent records that the target received a message about this state of the condition.
 func (a *alarmState) markSent(target string, k Kind, c condition, now time.Time) {
-	n := a.Targets[target][k]
-	n.Open, n.Count, n.From, n.Until, n.Impact, n.Changes = c.Open, c.Count, c.From, c.Until, c.Impact, c.Changes
-	n.switchedOff = c.switchedOff()
-	n.Sent = append(n.Sent, now)
-}
-
-// owesClosing reports whether the target has an open alarm about a shared problem that is over.
-func (a *alarmState) owesClosing(target string) bool {
-	return slices.ContainsFunc(kinds, func(k Kind) bool {
-		return k.isShared() && a.Targets[target][k].Open && !a.Conditions[k].Open
-	})
-}
-
-// omitted returns how many incidents the next message to the target leaves out.
-func (a *alarmState) omitted(target string, k Kind) int {
-	c, n := a.Conditions[k], a.Targets[target][k]
-	own := 1 // this message's
-	if c.Open == n.Open {
-		own = 2
+	last := a.Targets[target][k]
+	*last = lastSent{
+		Open: c.Open, Count: c.Count, From: c.From, Until: c.Until, Impact: c.Impact, Changes: c.Changes,
+		Announced: last.Announced, Sent: append(last.Sent, now), switchedOff: c.switchedOff(),
 	}
-	return max(0, c.Count-n.Count-own) / 2
 }
 
-// toAskAbout returns the due kinds that other members may also report.
-func (a *alarmState) toAskAbout(due map[*target][]Kind) (all []Kind) {
-	for x, ks := range due {
-		for _, k := range ks {
-			if k.isShared() && !a.Targets[x.name][k].Open && !slices.Contains(all, k) {
-				all = append(all, k)
-			}
-		}
-	}
-	return all
-}
-
-// spans returns the last reported incident of each shared kind.
+// spans returns the last reported incident of each shared kind, for the other members.
 func (a *alarmState) spans() (all []span) {
 	for _, k := range kinds {
-		s := span{Kind: k}
-		for _, sent := range a.Targets {
-			if n := sent[k]; n.From.After(s.From) {
-				s.From, s.Until, s.Impact = n.From, a.endOf(k, n), n.Impact
+		newest := span{Kind: k}
+		for _, byKind := range a.Targets {
+			if last := byKind[k]; last.From.After(newest.From) {
+				newest = span{Kind: k, From: last.From, Until: last.resolvedAt(a.Conditions[k]), Impact: last.Impact}
 			}
 		}
-		if k.isShared() && !s.From.IsZero() {
-			all = append(all, s)
+
+		if k.isShared() && !newest.From.IsZero() {
+			all = append(all, newest)
 		}
 	}
 	return all
 }
 
-// endOf returns when the incident last reported to the target was resolved; zero if it is still
-// open. The target may not know that yet. If another incident has started since, the alarm stands
-// for that one.
-func (a *alarmState) endOf(k Kind, n *lastSent) time.Time {
-	c := a.Conditions[k]
-	if !n.Open || n.Count == c.Count {
-		return n.Until
+// resolvedAt returns when the reported incident was resolved, which the target may not know yet; zero
+// if it is still open. If another incident has started since, the alarm stands for that one.
+func (last *lastSent) resolvedAt(c *condition) time.Time {
+	isOutdated := last.Open && last.Count != c.Count
+	if isOutdated {
+		return c.Until
 	}
-	return c.Until
+	return last.Until
 }

@@ -154,12 +154,12 @@ func turn(self record.Member, k Kind, m condition, others []Other, now time.Time
 			return wait
 		}
 		first := o.Answer.Able && comesBefore(o.Member, self)
-		mayHaveTold := m.missed && !o.Answered
+		mayHaveTold := m.predatesStart && !o.Answered
 		// It has reported another stage of this incident, so one of the two views is about to change.
 		ahead := o.Answer.Able && m.Open && slices.ContainsFunc(o.Answer.Reported, func(s span) bool {
 			return s.Kind == k && (s.Until.IsZero() || s.Until.After(m.From))
 		})
-		if (first || mayHaveTold || ahead) && (m.waiting.IsZero() || now.Sub(m.waiting) < maxTurnWait) {
+		if (first || mayHaveTold || ahead) && (m.waitingSince.IsZero() || now.Sub(m.waitingSince) < maxTurnWait) {
 			return wait
 		}
 	}
