@@ -1,5 +1,5 @@
-// Package sites names and removes the clusters in a witness's data directory. Each cluster has a
-// directory there, with its ID as the name. A running witness notices changes at its next rescan.
+// Package sites reads, names and removes the clusters in a witness's data directory. Each cluster has
+// a directory there, with its ID as the name. A running witness notices changes at its next rescan.
 package sites
 
 import (

@@ -17,7 +17,7 @@ import (
 
 // This file reads the status on each server in every combination of lost members and cut links. It
 // judges the plan by the injected faults, and follows each of its choices in a world of its own.
-// The plan of a witness that reaches no server is tested in cmd/raftwitness/daemon.
+// The plan of a witness that reaches no server is tested in status/witnesschecks.
 
 // settleWithin is longer than a restarted server waits for the other one.
 const settleWithin = 30 * second

@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"slices"
 
+	"kineshim/enroll/sites"
 	"kineshim/internal/config"
 	"kineshim/internal/config/settings"
 	"kineshim/internal/health"
@@ -59,7 +60,7 @@ func (w *witness) alarmView(v *voter) alarm.View {
 		r = r.Where(func(c health.Condition) bool { return c.Code != health.DiskTrouble })
 
 		// This raises no alarm, but one that was sent for this cluster stays open until the disk is fine.
-		own := disk(w.self(v), w.disk.last())
+		own := w.disk.Condition(w.self(v))
 		own.Unsupported = own.Status != health.OK
 		r = append(r, own)
 	}
@@ -102,7 +103,7 @@ func TryAlarms(ctx context.Context, cfg config.Witness) (results []alarm.Result,
 // usedAlarms returns the distinct alarm settings of the witness's clusters, and the file's unless it
 // has exactly one cluster.
 func usedAlarms(cfg config.Witness) (all []config.Alarms) {
-	clusters, err := memberships(cfg.DataDir, slog.New(slog.DiscardHandler))
+	clusters, err := sites.Memberships(cfg.DataDir, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return []config.Alarms{cfg.Alarms}
 	}
@@ -111,7 +112,7 @@ func usedAlarms(cfg config.Witness) (all []config.Alarms) {
 	}
 
 	for _, m := range clusters {
-		stored, _ := settings.Read(m.dir) // the service ignores unreadable ones, too
+		stored, _ := settings.Read(m.Dir) // the service ignores unreadable ones, too
 		alarms, _, _ := stored.WitnessAlarms(cfg)
 		if !slices.ContainsFunc(all, func(a config.Alarms) bool { return reflect.DeepEqual(a, alarms) }) {
 			all = append(all, alarms)

@@ -9,6 +9,7 @@ import (
 	"kineshim/internal/health"
 	"kineshim/raftwitness/member"
 	"kineshim/status/members"
+	"kineshim/status/witnesschecks"
 )
 
 func TestAlarmView_FailedVoterStillSeesTheDisk(t *testing.T) {
@@ -16,15 +17,15 @@ func TestAlarmView_FailedVoterStillSeesTheDisk(t *testing.T) {
 	fail()
 	id := member.Identity{Name: "w"}
 	v := &voter{id: id, voting: voting, health: members.NewHealth(members.New(id))}
-	w := &witness{disk: newDiskWatch(t.TempDir(), slog.New(slog.DiscardHandler))}
+	w := &witness{disk: witnesschecks.NewDiskWatch(t.TempDir(), slog.New(slog.DiscardHandler))}
 	w.voters.Store(&[]*voter{v})
 
-	w.disk.update(fsutil.Usage{})
+	w.disk.Update(fsutil.Usage{})
 	if c := w.alarmView(v).Report.Get(health.DiskTrouble, "w"); !c.Fails() || !c.Unsupported {
 		t.Errorf("full disk: %+v", c)
 	}
 
-	w.disk.update(fsutil.Usage{Free: lowBytes})
+	w.disk.Update(fsutil.Usage{Free: 1 << 30})
 	if c := w.alarmView(v).Report.Get(health.DiskTrouble, "w"); c.Status != health.OK || c.Unsupported {
 		t.Errorf("healthy disk: %+v", c)
 	}

@@ -15,6 +15,7 @@ import (
 	"kineshim/status/monitor"
 	"kineshim/status/overview"
 	"kineshim/status/statuspage"
+	"kineshim/status/witnesschecks"
 )
 
 // pages returns the handler of the health checks and the status page, and its TLS settings; see
@@ -73,10 +74,6 @@ func (w *witness) lines(voters []*voter) []statuspage.Site {
 	return all
 }
 
-// leaderSilent is how long a leader may be silent before the witness considers both servers down.
-// It is many times the leader lease.
-const leaderSilent = 5 * time.Second
-
 // describe returns the details of a voter's cluster.
 func (w *witness) describe(v *voter, observed *observation) statuspage.Cluster {
 	r := v.record()
@@ -107,7 +104,7 @@ func withMembers(c statuspage.Cluster, report health.Report, r *record.Record, s
 	if !r.Initialized() {
 		return c
 	}
-	sit := situation(r, s, self)
+	sit := witnesschecks.Situation(r, s, self)
 	sit.Serving = report.Serving()
 	for name := range sit.Unreachable {
 		sit.Unreachable[name] = report.Get(health.MemberUnreachable, name).Fails()
@@ -119,26 +116,6 @@ func withMembers(c statuspage.Cluster, report health.Report, r *record.Record, s
 		{Name: "Raft leader", Value: cmp.Or(s.LeaderName, "none")}, {Name: "Raft term", Value: fmt.Sprint(s.Term)},
 	}
 	return c
-}
-
-// situation is what the witness can tell by itself. It exchanges messages with the server that leads,
-// and learns from the cluster record whether the other one could take over.
-func situation(r *record.Record, s raftwitness.Status, self string) statuspage.Situation {
-	sit := statuspage.Situation{Primary: r.Primary, Witness: self, Solo: r.Solo(), Unreachable: map[string]bool{}}
-	for _, m := range r.Members {
-		if m.Role == record.Data && m.Name != r.Primary {
-			sit.Standby = m.Name
-		}
-	}
-	led := s.Leader || s.LeaderName != "" && s.LeaderHeard < leaderSilent
-	// The primary leads, except for moments. If the standby does, the primary is lost, and the
-	// standby is about to take over, or can't.
-	standbyLeads := led && s.LeaderName == sit.Standby
-	sit.Serving = led && !standbyLeads
-	sit.Armed = sit.Serving && r.Paired() && !r.Paused &&
-		s.Probes[self].Problem == "" && s.Probes[sit.Standby].Problem == ""
-	sit.Unreachable[r.Primary], sit.Unreachable[sit.Standby] = !sit.Serving, !standbyLeads && (!led || r.Solo())
-	return sit
 }
 
 func machines(r *record.Record, s raftwitness.Status, sit statuspage.Situation) []statuspage.Machine {

@@ -14,6 +14,7 @@ import (
 	"kineshim/status/alarm"
 	"kineshim/status/statuspage"
 	"kineshim/status/statuspage/pagetest"
+	"kineshim/status/witnesschecks"
 )
 
 // seen is what the witness shows while the servers answer with these reports; nil: one doesn't answer.
@@ -28,7 +29,8 @@ func seen(r *record.Record, s raftwitness.Status, a, b health.Report) statuspage
 			Name: m.Name, Server: true, Primary: m.Name == r.Primary, Answered: answered, Report: reports[m.Name],
 		})
 	}
-	report := (&health.Collector{Self: "w"}).Collect(time.Now(), inferred(r, s, "w", servers, reports), members)
+	inferred := witnesschecks.Inferred(r, s, "w", servers, reports)
+	report := (&health.Collector{Self: "w"}).Collect(time.Now(), inferred, members)
 	c := withMembers(statuspage.Cluster{}, report, r, s, "w")
 	c.Show(report.Where(func(c health.Condition) bool { return c.Subject != "w" }), facts(r, "w", time.Now()))
 	return c

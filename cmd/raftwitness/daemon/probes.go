@@ -8,7 +8,7 @@ import (
 // probes is called for each request to the health pages.
 func (w *witness) probes() monitor.Witness {
 	h := monitor.Witness{Node: w.cfg.Name, Version: version.Version, Started: w.started,
-		Certificates: map[string]monitor.Certificate{}, Disk: w.disk.last()}
+		Certificates: map[string]monitor.Certificate{}, Disk: w.disk.Last()}
 	_, h.Refused = w.listener.Greeting()
 	for _, v := range w.all() {
 		one := v.probes()

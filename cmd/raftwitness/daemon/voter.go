@@ -74,10 +74,10 @@ func (v *voter) readName() {
 func (w *witness) self(v *voter) string { return cmp.Or(v.id.Name, w.cfg.Name) }
 
 // startVoter also returns a voter if it can't vote, so that the witness reports that.
-func (w *witness) startVoter(m membership) *voter {
+func (w *witness) startVoter(m sites.Membership) *voter {
 	voting, endVoting := context.WithCancelCause(context.Background())
 	v := &voter{
-		cluster: m.cluster, dir: m.dir, id: m.id, log: w.log.With("cluster", m.cluster),
+		cluster: m.Cluster, dir: m.Dir, id: m.Identity, log: w.log.With("cluster", m.Cluster),
 		started: time.Now(), voting: voting,
 	}
 	v.readName()
@@ -85,11 +85,11 @@ func (w *witness) startVoter(m membership) *voter {
 	v.alarms, v.hostAlarms = w.newNotifiers(v)
 
 	if err := w.openNode(v, m); err != nil {
-		v.log.Error("not voting in this cluster", "as", m.id.ServerID, "error", err)
+		v.log.Error("not voting in this cluster", "as", m.Identity.ServerID, "error", err)
 		endVoting(err)
 	} else {
 		v.log.Info("voting in this cluster",
-			"as", m.id.ServerID, "listen", w.listener.Addr().String(), "version", version.Version)
+			"as", m.Identity.ServerID, "listen", w.listener.Addr().String(), "version", version.Version)
 	}
 	w.configureAlarms(v)
 
@@ -116,19 +116,19 @@ func (w *witness) startVoter(m membership) *voter {
 	return v
 }
 
-func (w *witness) openNode(v *voter, m membership) error {
-	list := members.New(m.id)
+func (w *witness) openNode(v *voter, m sites.Membership) error {
+	list := members.New(m.Identity)
 	v.health = members.NewHealth(list)
 
 	opened := make(chan struct{}) // a server may ask before Open returns
 	defer close(opened)
 
-	n, err := m.open(raftwitness.Config{
+	n, err := m.Open(raftwitness.Config{
 		Listener: w.listener, Dial: w.hosts.DialTimeout, Log: v.log, Alarms: v.alarms.Answer, Journal: v.alarms.Journal,
 		Hosts: w.hosts, Address: func(name string) string { return w.cfg.Members[name].Raft },
 		Settings: v.settings.AnswerAsWitness, Report: func(known string) []byte {
 			<-opened
-			return members.EncodeReport(w.report(v), m.id.Name, known)
+			return members.EncodeReport(w.report(v), m.Identity.Name, known)
 		},
 	})
 	if err != nil {

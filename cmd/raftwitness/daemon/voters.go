@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 
+	"kineshim/enroll/sites"
 	"kineshim/internal/config/reload"
 )
 
@@ -59,7 +60,7 @@ func (w *witness) stopVoters() error {
 // rescan makes the voters match the data directory, and retries those that have failed. It doesn't
 // interrupt the others. The reloader serializes the calls after the first.
 func (w *witness) rescan() (reload.Outcome, error) {
-	joined, err := memberships(w.cfg.DataDir, w.log)
+	joined, err := sites.Memberships(w.cfg.DataDir, w.log)
 	if err != nil {
 		return reload.Outcome{}, err
 	}
@@ -69,7 +70,7 @@ func (w *witness) rescan() (reload.Outcome, error) {
 
 	result := reload.Outcome{Failed: map[string]string{}}
 	for _, v := range w.all() {
-		if !slices.ContainsFunc(joined, func(m membership) bool { return m.cluster == v.cluster }) {
+		if !slices.ContainsFunc(joined, func(m sites.Membership) bool { return m.Cluster == v.cluster }) {
 			v.retire()
 			v.log.Info("left this cluster")
 			result.Lines = append(result.Lines, fmt.Sprintf("left %s", v.site()))
@@ -106,13 +107,13 @@ func (w *witness) rescan() (reload.Outcome, error) {
 
 // ensureVoter keeps a running voter unless the cluster has enrolled the witness again. An identity that
 // has become unreadable is no reason to give up a vote.
-func (w *witness) ensureVoter(m membership) (_ *voter, isNew bool) {
-	v := w.voterOf(m.cluster)
+func (w *witness) ensureVoter(m sites.Membership) (_ *voter, isNew bool) {
+	v := w.voterOf(m.Cluster)
 	if v == nil {
 		return w.startVoter(m), true
 	}
 
-	replaced := m.err == nil && m.id.ServerID != v.id.ServerID
+	replaced := m.Err == nil && m.Identity.ServerID != v.id.ServerID
 	if replaced || v.err() != nil {
 		v.retire()
 		return w.startVoter(m), true

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kineshim/enroll/sites"
 	"kineshim/internal/config"
 	"kineshim/internal/config/reload"
 	"kineshim/internal/netio/hostcache"
@@ -21,6 +22,7 @@ import (
 	"kineshim/raftwitness/transport"
 	"kineshim/status/alarm"
 	"kineshim/status/monitor"
+	"kineshim/status/witnesschecks"
 )
 
 // garbagePercent starts garbage collection at a heap of 2 MB instead of the default 4 MB. A witness
@@ -48,7 +50,7 @@ type witness struct {
 	log     *slog.Logger
 	systemd *service.Notifier
 	started time.Time
-	disk    *diskWatch
+	disk    *witnesschecks.DiskWatch
 	hosts   *hostcache.Cache
 	// listener is the port that all voters share.
 	listener *transport.Listener
@@ -71,13 +73,13 @@ func Serve(ctx context.Context, file *File, log *slog.Logger) error {
 	cfg := file.Config
 	service.OutliveLog()
 	service.ProtectSecrets(cfg.DataDir, log)
-	if _, err := memberships(cfg.DataDir, slog.New(slog.DiscardHandler)); err != nil { // before anything is written
+	if _, err := sites.Memberships(cfg.DataDir, slog.New(slog.DiscardHandler)); err != nil { // before anything is written
 		return err
 	}
 	systemd := service.NewNotifier(log)
 	defer systemd.Close()
 	w := &witness{cfg: cfg, log: log, systemd: systemd, started: time.Now(),
-		disk: newDiskWatch(cfg.DataDir, log)}
+		disk: witnesschecks.NewDiskWatch(cfg.DataDir, log)}
 	w.voters.Store(new([]*voter))
 	w.openConfig(file)
 	return w.run(ctx)
@@ -114,8 +116,8 @@ func (w *witness) run(ctx context.Context) error {
 }
 
 func (w *witness) startDiskWatch(ctx context.Context) (stop func() error, err error) {
-	w.disk.check()
-	go w.disk.run(ctx) // nothing waits for it, because it may hang with the disk
+	w.disk.Check()
+	go w.disk.Run(ctx) // nothing waits for it, because it may hang with the disk
 	return nil, nil
 }
 

@@ -1,4 +1,4 @@
-package daemon
+package sites
 
 import (
 	"bytes"
@@ -42,13 +42,13 @@ func TestMemberships_AreIndependent(t *testing.T) {
 		}
 	}
 	var log bytes.Buffer
-	all, err := memberships(dir, slog.New(slog.NewTextHandler(&log, nil)))
+	all, err := Memberships(dir, slog.New(slog.NewTextHandler(&log, nil)))
 	if err != nil {
 		t.Fatal(err)
 	}
 	got := map[string]string{}
 	for _, m := range all {
-		got[m.cluster] = fmt.Sprint(m.err)
+		got[m.Cluster] = fmt.Sprint(m.Err)
 	}
 	want := map[string]string{good: "<nil>", data: "of the data node",
 		"0123456789abcdef": "for another cluster, " + other, damaged: "identity"}

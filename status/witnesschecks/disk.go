@@ -1,12 +1,15 @@
-package daemon
+package witnesschecks
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"sync"
 	"time"
 
+	"kineshim/internal/bytesize"
 	"kineshim/internal/fsutil"
+	"kineshim/internal/health"
 	"kineshim/status/monitor"
 )
 
@@ -17,9 +20,9 @@ const (
 	lowBytes, lowInodes = 32 << 20, 256
 )
 
-// diskWatch warns when the witness's disk fills up, and keeps some inodes in reserve: a voter that
+// DiskWatch warns when the witness's disk fills up, and keeps some inodes in reserve: a voter that
 // can't write doesn't vote, and can't talk to a member that has restarted.
-type diskWatch struct {
+type DiskWatch struct {
 	log     *slog.Logger
 	reserve fsutil.InodeReserve
 
@@ -27,25 +30,27 @@ type diskWatch struct {
 	state *monitor.WitnessDisk
 }
 
-func newDiskWatch(dataDir string, log *slog.Logger) *diskWatch {
-	return &diskWatch{log: log, reserve: fsutil.InodeReserve{Dir: dataDir, Files: fsutil.WitnessReserve}}
+// NewDiskWatch starts nothing.
+func NewDiskWatch(dataDir string, log *slog.Logger) *DiskWatch {
+	return &DiskWatch{log: log, reserve: fsutil.InodeReserve{Dir: dataDir, Files: fsutil.WitnessReserve}}
 }
 
-// run checks the disk until ctx is canceled.
-func (d *diskWatch) run(ctx context.Context) {
+// Run checks the disk until ctx is canceled.
+func (d *DiskWatch) Run(ctx context.Context) {
 	t := time.NewTicker(diskCheckInterval)
 	defer t.Stop()
 	for {
 		select {
 		case <-t.C:
-			d.check()
+			d.Check()
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-func (d *diskWatch) check() {
+// Check measures the disk once, and adjusts the reserve.
+func (d *DiskWatch) Check() {
 	r, err := fsutil.SpaceOf(d.reserve.Dir)
 	if err != nil {
 		d.log.Debug("can't read the free space of the disk", "error", err)
@@ -56,10 +61,11 @@ func (d *diskWatch) check() {
 	} else if released {
 		d.log.Warn("no free inodes: released the reserved ones", "dir", d.reserve.Dir)
 	}
-	d.update(r)
+	d.Update(r)
 }
 
-func (d *diskWatch) update(r fsutil.Usage) {
+// Update records a measurement, and logs a change of the disk's state.
+func (d *DiskWatch) Update(r fsutil.Usage) {
 	now := &monitor.WitnessDisk{FreeBytes: r.Free, FreeInodes: r.FreeInodes, Inodes: r.Inodes, ReadOnly: r.ReadOnly}
 	now.Low = r.ReadOnly || r.Free < lowBytes || r.Inodes > 0 && r.FreeInodes < lowInodes
 	d.mu.Lock()
@@ -79,9 +85,26 @@ func (d *diskWatch) update(r fsutil.Usage) {
 	}
 }
 
-// last is the result of the last check; nil if there was none.
-func (d *diskWatch) last() *monitor.WitnessDisk {
+// Last is the result of the last check; nil if there was none.
+func (d *DiskWatch) Last() *monitor.WitnessDisk {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.state
+}
+
+// Condition returns the result of the last check.
+func (d *DiskWatch) Condition(self string) health.Condition {
+	state := d.Last()
+	switch {
+	case state == nil:
+		return health.Unsure(health.DiskTrouble, self, "Its free space can't be read.")
+	case state.ReadOnly:
+		return health.Disk(self, false).Because(self + ": its disk is read-only. A witness that can't write doesn't vote").
+			Do("an SD card that does this is worn out: install a new one, and run shimctl witness replace")
+	case state.Low:
+		return health.Disk(self, true).Because(fmt.Sprintf(
+			"%s: %s and %d inodes are free. A witness that can't write doesn't vote",
+			self, bytesize.Format(state.FreeBytes), state.FreeInodes))
+	}
+	return health.Pass(health.DiskTrouble, self)
 }

@@ -1,4 +1,4 @@
-package daemon
+package witnesschecks
 
 import (
 	"slices"
@@ -19,7 +19,7 @@ func TestCertificate_AdvisesAReplacementOnlyOnceExpired(t *testing.T) {
 	validity := pki.Validity{NotBefore: end.AddDate(-1, 0, 0), NotAfter: end}
 
 	for after, want := range map[time.Duration]bool{-time.Hour: false, time.Hour: true} {
-		c := certificate("witness", validity, end.Add(after))
+		c := Certificate("witness", validity, end.Add(after))
 		advised := strings.Contains(strings.Join(c.Remedy, " "), "shimctl witness replace")
 		if !c.Fails() || advised != want {
 			t.Errorf("%v after the end: %+v", after, c)
@@ -41,9 +41,11 @@ func TestInferred_WitnessAloneGivesAPlan(t *testing.T) {
 		collector, began := health.Collector{Self: "w"}, time.Now()
 
 		for _, now := range []time.Time{began, began.Add(time.Hour)} { // some steps appear late
-			report := collector.Collect(now, inferred(rec, raftwitness.Status{}, "w", servers, nil),
+			report := collector.Collect(now, Inferred(rec, raftwitness.Status{}, "w", servers, nil),
 				[]health.Member{{Name: "a", Server: true}, {Name: "b", Server: true}, {Name: "w"}})
-			cause := overview.New(report, facts(rec, "w", now)).Causes[0]
+			facts := overview.Facts{Now: now, Witness: "w", Primary: rec.Primary, Solo: rec.Solo(), MayLack: rec.Solo(),
+				Members: []overview.Member{{Name: "a"}, {Name: "b"}, {Name: "w", Witness: true}}}
+			cause := overview.New(report, facts).Causes[0]
 
 			want := []string{
 				"bring back " + rec.Primary + " and ", "check the power and network of a",

@@ -1,4 +1,4 @@
-package daemon
+package sites
 
 import (
 	"context"
@@ -24,20 +24,20 @@ import (
 // startAndStop opens the only membership in dataDir, and returns its identity.
 func startAndStop(dataDir string) (member.Identity, error) {
 	log := slog.New(slog.DiscardHandler)
-	all, err := memberships(dataDir, log)
+	all, err := Memberships(dataDir, log)
 	if err != nil {
 		return member.Identity{}, err
 	}
 	l, hosts := transport.NewListener(memnet.New(1).Listen("w"), log), hostcache.Open(dataDir, log)
 	defer l.Close()
 	defer hosts.Close()
-	n, err := all[0].open(raftwitness.Config{Listener: l, Dial: hosts.DialTimeout, Log: log})
+	n, err := all[0].Open(raftwitness.Config{Listener: l, Dial: hosts.DialTimeout, Log: log})
 	if err != nil {
 		return member.Identity{}, err
 	}
 	stopped, cancel := context.WithCancel(context.Background())
 	cancel()
-	return all[0].id, n.Run(stopped)
+	return all[0].Identity, n.Run(stopped)
 }
 
 func TestDamagedFile_WitnessStartsUnchangedOrNamesFileAndRemedy(t *testing.T) {

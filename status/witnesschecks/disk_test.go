@@ -1,4 +1,4 @@
-package daemon
+package witnesschecks
 
 import (
 	"bytes"
@@ -11,7 +11,7 @@ import (
 
 func TestDiskWatch_WarnsWhenNearlyFull(t *testing.T) {
 	var out bytes.Buffer
-	d := newDiskWatch(t.TempDir(), slog.New(slog.NewTextHandler(&out, nil)))
+	d := NewDiskWatch(t.TempDir(), slog.New(slog.NewTextHandler(&out, nil)))
 	for i, step := range []struct {
 		room fsutil.Usage
 		low  bool
@@ -26,16 +26,16 @@ func TestDiskWatch_WarnsWhenNearlyFull(t *testing.T) {
 		{fsutil.Usage{Free: 1 << 30, ReadOnly: true}, true, "read-only"},
 	} {
 		out.Reset()
-		d.update(step.room)
-		if got := d.last(); got.Low != step.low {
+		d.Update(step.room)
+		if got := d.Last(); got.Low != step.low {
 			t.Errorf("step %d: %+v", i, got)
 		}
 		if says := out.String(); (says != "") != (step.says != "") || !strings.Contains(says, step.says) {
 			t.Errorf("step %d: the log says %q, want %q", i, says, step.says)
 		}
 	}
-	d.check()
-	if got := d.last(); got.FreeBytes == 0 {
+	d.Check()
+	if got := d.Last(); got.FreeBytes == 0 {
 		t.Errorf("the real disk: %+v", got)
 	}
 }
