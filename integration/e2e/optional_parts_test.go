@@ -44,8 +44,8 @@ var panicSites = map[string]struct{ file, signature string }{
 	"alarms-answer":    {"status/alarm/service.go", "func (s *Service) Answer() []byte {"},
 	"backup-status":    {"backup/status.go", "func (m *Manager) Status() *pb.BackupStatus {"},
 	"workloads-report": {"workloads/server.go", "in *pb.WorkloadsRequest) (*pb.WorkloadsReport, error) {"},
-	"core": {"node/monitoring/health.go",
-		"func certificates(node string, all map[string]monitor.Certificate, now time.Time) health.Condition {"},
+	"core": {"status/checks/certificates.go",
+		"func Certificates(node string, all map[string]monitor.Certificate, now time.Time) health.Condition {"},
 }
 
 func injectedPanics() (all []cluster.Replacement) {

@@ -8,7 +8,6 @@ import (
 
 	"kineshim/backup"
 	"kineshim/internal/health"
-	"kineshim/internal/pki"
 	"kineshim/internal/process/optional"
 	pb "kineshim/proto"
 	"kineshim/status/checks"
@@ -58,7 +57,7 @@ func (n *Node) report(st *pb.StatusResponse, b *pb.BackupStatus) health.Report {
 
 	own := slices.Concat(pods, backups, n.Settings.Conditions(), n.Takeover(), n.Isolation(), n.memoryConditions(),
 		[]health.Condition{
-			n.Recovery.Condition(), n.BulkWrite(), certificates(n.Config.Name, n.ownCertificates(), now),
+			n.Recovery.Condition(), n.BulkWrite(), checks.Certificates(n.Config.Name, n.ownCertificates(), now),
 			n.partsCondition(),
 		},
 		agent, datastore)
@@ -84,18 +83,13 @@ func (n *Node) agentConditions(st *pb.StatusResponse, now time.Time) (agent, dat
 	return health.Report{health.Pass(health.AgentStalled, self)}, checks.Datastore(st, now)
 }
 
-// certificates returns the condition of a node's own certificates, by name.
-func certificates(node string, all map[string]monitor.Certificate, now time.Time) health.Condition {
-	c := health.Fail(health.CertificateExpiring, node, "A certificate of %s expires soon.", node).
-		Do(fmt.Sprintf("on %s, replace the files of certificates that you supplied yourself. The others are "+
-			"renewed by kineshim, whose log says why that fails: journalctl -u kineshim", node))
-	for _, name := range slices.Sorted(maps.Keys(all)) {
-		if v := (pki.Validity{NotBefore: all[name].Begins, NotAfter: all[name].Ends}); v.Overdue(now) {
-			c = c.Because(fmt.Sprintf("%s: the certificate %q expires on %s and was not renewed", node, name,
-				v.NotAfter.UTC().Format(time.DateTime)))
+func (n *Node) memoryConditions() health.Report {
+	if n.Replica != nil {
+		if usage, serves := n.Replica.Usage(); serves {
+			return checks.Memory(usage)
 		}
 	}
-	return c.PassIfEmpty()
+	return checks.MemoryUnmeasured(n.Replica == nil)
 }
 
 // ownCertificates leaves out those of the other members, which report their own.

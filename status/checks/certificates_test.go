@@ -1,4 +1,4 @@
-package monitoring
+package checks
 
 import (
 	"strings"
@@ -25,7 +25,7 @@ func TestCertificates_NamesTheOverdueOnes(t *testing.T) {
 			"clients|member a"},
 		{"not known", map[string]monitor.Certificate{"member a": {}}, ""},
 	} {
-		f := certificates("a", c.all, now)
+		f := Certificates("a", c.all, now)
 		if f.Fails() != (c.want != "") {
 			t.Errorf("%s: %+v", c.name, f)
 			continue

@@ -1,4 +1,4 @@
-package monitoring
+package checks
 
 import (
 	"fmt"
@@ -8,17 +8,16 @@ import (
 	"kineshim/kineshim/native/quota"
 )
 
-// memoryConditions returns the checks of the keys' memory. Only the primary's engine can run them.
-func (n *Node) memoryConditions() (all []health.Condition) {
-	if n.Replica != nil {
-		if u, serves := n.Replica.Usage(); serves {
-			return []health.Condition{keysRefused(u), keysNearLimit(u), compactionMissing(u)}
-		}
-	}
+// Memory returns the checks of the keys' memory. Only the primary's engine knows the usage.
+func Memory(u quota.Usage) health.Report {
+	return health.Report{keysRefused(u), keysNearLimit(u), compactionMissing(u)}
+}
 
+// MemoryUnmeasured returns the same checks for a standby, or for kine's engine.
+func MemoryUnmeasured(usesKine bool) (all health.Report) {
 	for _, code := range []health.Code{health.KeysRefused, health.KeysNearLimit, health.CompactionMissing} {
-		c := health.NotSupported(code, "") // the primary's result replaces it, unless that runs an older release
-		if n.Replica == nil {              // kine keeps no keys in memory, and compacts by itself
+		c := health.NotSupported(code, "") // the primary's result replaces it
+		if usesKine {                      // kine keeps no keys in memory, and compacts by itself
 			c = health.Pass(code, "")
 			c.Disabled = true
 		}

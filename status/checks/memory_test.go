@@ -1,4 +1,4 @@
-package monitoring
+package checks
 
 import (
 	"slices"
@@ -19,8 +19,7 @@ func TestMemoryChecks_FailOnlyForTheirCause(t *testing.T) {
 		{quota.Usage{NearLimit: true, Refusing: true}, []string{"keys_refused", "keys_near_limit"}},
 		{quota.Usage{Uncompacted: 3 * time.Hour}, []string{"compaction_missing"}},
 	} {
-		report := health.Report{keysRefused(c.usage), keysNearLimit(c.usage), compactionMissing(c.usage)}
-		if got := report.Where(health.Condition.Fails).Keys(); !slices.Equal(got, c.want) {
+		if got := Memory(c.usage).Where(health.Condition.Fails).Keys(); !slices.Equal(got, c.want) {
 			t.Errorf("%+v: %q fail; want %q", c.usage, got, c.want)
 		}
 	}
