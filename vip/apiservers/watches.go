@@ -1,5 +1,6 @@
 // Package apiservers finds out how many watch streams each Kubernetes API server has open, at both
 // data nodes together. The load balancer infers from that whether it can reach its datastore.
+// The package also has the TLS settings of the balancer's probes, and the API servers' health check.
 package apiservers
 
 import (

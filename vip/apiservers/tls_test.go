@@ -1,4 +1,4 @@
-package daemon
+package apiservers
 
 import (
 	"encoding/pem"
@@ -13,14 +13,14 @@ import (
 	"kineshim/internal/config"
 )
 
-func TestAPIServerTLS_VerifiesServer(t *testing.T) {
+func TestTLS_VerifiesServer(t *testing.T) {
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	s.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, 0)
 	s.StartTLS()
 	defer s.Close()
 	ca := filepath.Join(t.TempDir(), "ca.crt")
 	get := func(url string) error {
-		c := &http.Client{Transport: &http.Transport{TLSClientConfig: apiServerTLS(config.APIServer{CAFile: ca}),
+		c := &http.Client{Transport: &http.Transport{TLSClientConfig: TLS(config.APIServer{CAFile: ca}),
 			DisableKeepAlives: true}}
 		r, err := c.Get(url)
 		if err == nil {
@@ -47,7 +47,7 @@ func TestAPIServerTLS_VerifiesServer(t *testing.T) {
 	if err := get(s.URL); err == nil || !strings.Contains(err.Error(), "holds no certificate") {
 		t.Errorf("with an empty file: %v", err)
 	}
-	if apiServerTLS(config.APIServer{}) != nil {
+	if TLS(config.APIServer{}) != nil {
 		t.Error("nothing is configured")
 	}
 }
