@@ -1,9 +1,7 @@
 package k3scmd
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 
@@ -12,7 +10,6 @@ import (
 
 	"kineshim/cmd/shimctl/databasecmd"
 	"kineshim/cmd/shimctl/internal/command"
-	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/cmd/shimctl/internal/k3shost"
 	"kineshim/k3s/k3sconfig"
 	"kineshim/k3s/k3sdata"
@@ -99,16 +96,9 @@ func readK3sCluster(ctx context.Context, a *command.App, configPath string) (k3s
 
 // configureK3s stores the tokens and writes the drop-in. given may be "".
 func configureK3s(a *command.App, h k3shost.Host, c *k3sdata.Cluster, given string) error {
-	if h.K3s.Agent {
-		return exitcode.Errorf(exitcode.Unsafe, "%w", k3ssetup.ErrAgent)
-	}
-	if h.K3s.HasData && !h.K3s.UsesKineshim() {
-		return exitcode.Errorf(exitcode.Unsafe, "the k3s in %s has data in another datastore, so nothing was changed. "+
-			"To move it into kineshim: shimctl k3s migrate", h.K3s.ServerDir)
-	}
-	s, err := k3sSettingsFor(h, c, given)
+	s, err := k3ssetup.ChooseSettings(h.K3s, h.Settings, c, given)
 	if err != nil {
-		return err
+		return withExitCode(err)
 	}
 	d, err := k3ssetup.NewDropIn(h.Config, h.K3s, s.Tokens)
 	if err != nil {
@@ -131,46 +121,4 @@ func configureK3s(a *command.App, h k3shost.Host, c *k3sdata.Cluster, given stri
 	}
 	fmt.Fprint(a.Stdout, d.Notice())
 	return d.CheckEffective(h.K3s.Root)
-}
-
-// k3sSettingsFor chooses the tokens. Once k3s has stored its keys, the datastore decides.
-func k3sSettingsFor(h k3shost.Host, c *k3sdata.Cluster, given string) (k3ssetup.Settings, error) {
-	s := *cmp.Or(h.Settings, &k3ssetup.Settings{})
-	candidates := []string{h.K3s.Stored.Server, h.K3s.Configured.Server, s.Server}
-	if given != "" {
-		candidates = []string{given}
-	}
-	b, err := c.Bootstrap(candidates...)
-	switch {
-	case errors.Is(err, k3sdata.ErrWrongToken):
-		return s, exitcode.Errorf(exitcode.Unsafe,
-			"%w, so nothing was changed. Copy %s/server/token from a server on which k3s "+
-				"works, and name the copy with --token-file", err, k3sconfig.DefaultDataDir)
-	case err != nil:
-		return s, err
-	case b != nil:
-		tokens := b.Tokens(k3sconfig.Tokens{
-			Server: cmp.Or(candidates...), Agent: cmp.Or(h.K3s.Configured.Agent, h.K3s.Stored.Agent, s.Agent),
-		})
-		if tokens.Server == "" {
-			return s, errors.New("this machine has no token for k3s: name a copy of the server token with --token-file")
-		}
-		return k3ssetup.Settings{Tokens: tokens, Rehearsal: s.Rehearsal}, nil
-	}
-	own := h.K3s.Tokens()
-	if own.Server != "" {
-		s.Tokens = own
-	}
-	switch {
-	case given == "" && s.Server == "":
-		s.Tokens = k3ssetup.NewTokens()
-	case given == "" || given == s.Server:
-	case h.K3s.HasData:
-		return s, exitcode.Errorf(exitcode.Unsafe,
-			"the datastore is empty, and the k3s in %s has another token, so nothing was "+
-				"changed. Restore a backup first", h.K3s.ServerDir)
-	default:
-		s.Tokens = k3sconfig.Tokens{Server: given}
-	}
-	return s, nil
 }

@@ -63,7 +63,7 @@ that is more than one minor version above the oldest server's, and a rolling res
 
 			switch {
 			case agent && c.Unreadable != nil:
-				return unknownVersionError(c)
+				return withExitCode(k3ssetup.UnknownVersion(c))
 			case version != "" && agent:
 				return printAgentUpgrade(a, h, c, version, keepBalancer)
 			case version != "":
@@ -117,43 +117,17 @@ func awaitsBackup(h k3shost.Host, c *k3sdata.Cluster) bool {
 	return h.Settings != nil && h.Settings.RestoreOn != "" && (!c.Exists() || recovery.Restoring(h.Config.DataDir))
 }
 
-func unknownVersionError(c *k3sdata.Cluster) error {
-	return exitcode.Errorf(exitcode.Unsafe, "the cluster's k3s version and options are unknown: %w", c.Unreadable)
+func planServerInstall(h k3shost.Host, c *k3sdata.Cluster) (options map[string]string, _ error) {
+	options, err := k3ssetup.PlanServerInstall(h.K3s, h.Settings, c, awaitsBackup(h, c))
+	return options, withExitCode(err)
 }
 
-// planServerInstall returns the options to inherit, or why k3s must not be installed yet.
-func planServerInstall(h k3shost.Host, c *k3sdata.Cluster) (map[string]string, error) {
-	tokens := h.K3s.EffectiveTokens()
-	b, err := c.Bootstrap(tokens.Server)
-	switch {
-	case h.K3s.Agent:
-		return nil, exitcode.Errorf(exitcode.Unsafe, "%w", k3ssetup.ErrAgent)
-	case awaitsBackup(h, c):
-		return nil, exitcode.Errorf(exitcode.Unsafe,
-			"the backup has not been restored yet. Run this again when shimctl status on %s "+
-				"no longer warns of that", h.Settings.RestoreOn)
-	case h.K3s.HasData && h.K3s.Endpoint == "":
-		return nil, exitcode.Errorf(exitcode.Unsafe, "the k3s in %s has data in another datastore. "+
-			"To move it into kineshim: shimctl k3s migrate", h.K3s.ServerDir)
-	case h.K3s.Endpoint == "":
-		return nil, exitcode.Errorf(exitcode.Unsafe,
-			"k3s isn't configured to use kineshim. First run: shimctl k3s configure")
-	case errors.Is(err, k3sdata.ErrWrongToken) || b != nil && b.Tokens(tokens) != tokens:
-		return nil, exitcode.Errorf(exitcode.Unsafe, "k3s is configured with other tokens than the cluster's. "+
-			"First run: shimctl k3s configure")
-	case err != nil:
-		return nil, err
-	case c.Unreadable != nil: // after the other refusals, because its remedy may be to install k3s by hand
-		return nil, unknownVersionError(c)
-	case b == nil && c.UID == "" && h.Settings != nil && h.Settings.MigrateFrom != "":
-		return nil, exitcode.Errorf(exitcode.Unsafe, "the datastore is empty, so k3s would create a new cluster. "+
-			"First run this on %s: shimctl k3s migrate", h.Settings.MigrateFrom)
+// withExitCode gives a refusal its exit code.
+func withExitCode(err error) error {
+	if _, refused := errors.AsType[k3ssetup.Refusal](err); refused {
+		return &exitcode.Error{Code: exitcode.Unsafe, Err: err}
 	}
-	options, err := c.OptionsToInherit(h.K3s)
-	if err != nil {
-		return nil, exitcode.Errorf(exitcode.Unsafe, "%w", err)
-	}
-	return options, nil
+	return err
 }
 
 func printServerInstall(
