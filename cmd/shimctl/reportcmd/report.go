@@ -2,21 +2,17 @@
 package reportcmd
 
 import (
-	"archive/tar"
-	"compress/gzip"
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"maps"
 	"os"
-	"slices"
 	"strconv"
-	"time"
 
 	"github.com/spf13/cobra"
 
+	"kineshim/cmd/shimctl/internal/client"
 	"kineshim/cmd/shimctl/internal/command"
+	"kineshim/doctor/bugreport"
 	"kineshim/internal/config"
 	"kineshim/internal/process/service"
 )
@@ -35,11 +31,11 @@ scripts. It includes addresses, and the names of machines, users, applications a
 		Example:     "  sudo shimctl report",
 		Annotations: map[string]string{command.OnlyHere: ""},
 		RunE: command.Run(func(ctx context.Context, args []string) error {
-			m, err := readMachine(configPath)
+			m, err := bugreport.ReadMachine(configPath, client.DefaultSocket)
 			if err != nil {
 				return service.ExplainRoot(err, "shimctl report")
 			}
-			path := m.reportName + ".tar.gz"
+			path := m.ReportName + ".tar.gz"
 			if len(args) > 0 {
 				path = args[0]
 			}
@@ -50,12 +46,12 @@ scripts. It includes addresses, and the names of machines, users, applications a
 	return cmd
 }
 
-func save(ctx context.Context, a *command.App, m *machine, path string) error {
+func save(ctx context.Context, a *command.App, m *bugreport.Machine, path string) error {
 	out, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return fmt.Errorf("%w: name a new file in a directory that you can write to", err)
 	}
-	err = writeArchive(out, m.reportName, m.collect(ctx, a.Stdout))
+	err = m.WriteArchive(ctx, out, a.Stdout)
 	giveToSudoUser(out)
 	if err := errors.Join(err, ctx.Err(), out.Close()); err != nil {
 		return errors.Join(fmt.Errorf("write the report: %w", err), os.Remove(path))
@@ -70,20 +66,4 @@ func giveToSudoUser(f *os.File) {
 	if uid, err := strconv.Atoi(os.Getenv("SUDO_UID")); err == nil {
 		_ = f.Chown(uid, -1) // some file systems have no owners
 	}
-}
-
-func writeArchive(out io.Writer, dir string, files map[string][]byte) error {
-	compressed := gzip.NewWriter(out)
-	archive := tar.NewWriter(compressed)
-	now := time.Now().Truncate(time.Second) // tar would round it into the future
-	for _, name := range slices.Sorted(maps.Keys(files)) {
-		header := &tar.Header{Name: dir + "/" + name, Mode: 0o600, Size: int64(len(files[name])), ModTime: now}
-		if err := archive.WriteHeader(header); err != nil {
-			return err
-		}
-		if _, err := archive.Write(files[name]); err != nil {
-			return err
-		}
-	}
-	return errors.Join(archive.Close(), compressed.Close())
 }

@@ -1,4 +1,4 @@
-package reportcmd
+package bugreport
 
 import (
 	"context"
@@ -37,7 +37,7 @@ const (
 type source func(context.Context) (string, error)
 
 // collect returns the archive's files. errors.txt says why any are missing or incomplete.
-func (m *machine) collect(ctx context.Context, progress io.Writer) map[string][]byte {
+func (m *Machine) collect(ctx context.Context, progress io.Writer) map[string][]byte {
 	files := map[string][]byte{}
 	var problems strings.Builder
 	done := func(name string, err error) {
@@ -76,7 +76,7 @@ func (m *machine) collect(ctx context.Context, progress io.Writer) map[string][]
 }
 
 // addProfiles doesn't ask for the status first, as other commands do, because that may be what hangs.
-func (m *machine) addProfiles(ctx context.Context, files map[string][]byte) error {
+func (m *Machine) addProfiles(ctx context.Context, files map[string][]byte) error {
 	conn, err := grpc.NewClient("unix:"+m.config.ControlSocket, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		return err
@@ -93,7 +93,7 @@ func (m *machine) addProfiles(ctx context.Context, files map[string][]byte) erro
 	return nil
 }
 
-func (m *machine) versions(ctx context.Context) (string, error) {
+func (m *Machine) versions(ctx context.Context) (string, error) {
 	text := fmt.Sprintf("shimctl %s, %s, %s\n", version.Version, runtime.Version(), runtime.GOARCH)
 	for _, args := range [][]string{
 		{"kineshim", "--version"},
@@ -114,7 +114,7 @@ func (m *machine) versions(ctx context.Context) (string, error) {
 }
 
 // shimctl runs a command in a process of its own, which can be killed if it hangs.
-func (m *machine) shimctl(args ...string) source {
+func (m *Machine) shimctl(args ...string) source {
 	return func(ctx context.Context) (string, error) {
 		self := []string{"/proc/self/exe", "--socket", m.config.ControlSocket}
 		output, err := run(ctx, slices.Concat(self, args, []string{"-o", "json"})...)
@@ -130,11 +130,11 @@ func journal(ctx context.Context) (string, error) {
 	return run(ctx, "journalctl", "--unit=kineshim*", "--lines="+journalLines, "--output=short-iso-precise", "--quiet")
 }
 
-func (m *machine) crashes(context.Context) (string, error) {
+func (m *Machine) crashes(context.Context) (string, error) {
 	return fsutil.Within(fsutil.ExternalTimeout, "read the crash traces in", m.config.DataDir, optional.Traces)
 }
 
-func (m *machine) postgresLog(context.Context) (string, error) {
+func (m *Machine) postgresLog(context.Context) (string, error) {
 	log, err := fsutil.Within(fsutil.ExternalTimeout, "read", filepath.Join(m.config.DataDir, postmaster.LogFile), tail)
 	return postmaster.ShareableLog(log), err
 }

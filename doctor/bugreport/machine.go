@@ -1,4 +1,4 @@
-package reportcmd
+package bugreport
 
 import (
 	"cmp"
@@ -10,7 +10,6 @@ import (
 	"slices"
 	"time"
 
-	"kineshim/cmd/shimctl/internal/client"
 	"kineshim/enroll/passwords"
 	"kineshim/internal/cli/textinput"
 	"kineshim/internal/config"
@@ -18,9 +17,11 @@ import (
 	"kineshim/k3s/k3ssetup"
 )
 
-// machine is what a server's files say, as far as they can be read.
-type machine struct {
-	reportName string
+// Machine is what a server's files say, as far as they can be read.
+type Machine struct {
+	// ReportName is the directory in the archive, which has the time in its name.
+	ReportName string
+
 	configPath string
 	config     config.Node
 	// settings lists the file's keys with the cluster settings applied, without confidential values.
@@ -29,22 +30,22 @@ type machine struct {
 	redactor *redactor
 }
 
-// readMachine tolerates invalid and damaged files, because they are a reason for a report.
-func readMachine(configPath string) (*machine, error) {
+// ReadMachine tolerates invalid and damaged files, because they are a reason for a report.
+func ReadMachine(configPath, defaultSocket string) (*Machine, error) {
 	text, err := config.Read(configPath)
 	if err != nil {
 		return nil, err
 	}
 	file, fileErr := config.ParseNode(configPath, text)
 	file.DataDir = cmp.Or(file.DataDir, config.DefaultNodeDir)
-	file.ControlSocket = cmp.Or(file.ControlSocket, client.DefaultSocket)
+	file.ControlSocket = cmp.Or(file.ControlSocket, defaultSocket)
 	stored, storedErr := settings.Read(file.DataDir)
 	if errors.Is(storedErr, fs.ErrPermission) { // secrets that can't be read can't be removed
 		return nil, storedErr
 	}
 	current, _ := stored.Override(file) // doctor reports sections that don't fit
-	m := &machine{
-		reportName: "kineshim-report-" + time.Now().UTC().Format("20060102-150405"),
+	m := &Machine{
+		ReportName: "kineshim-report-" + time.Now().UTC().Format("20060102-150405"),
 		configPath: configPath, config: current, problems: errors.Join(fileErr, storedErr),
 	}
 	for _, v := range current.Values() {

@@ -1,4 +1,4 @@
-package reportcmd
+package bugreport
 
 import (
 	"encoding/json"
