@@ -15,6 +15,7 @@ import (
 	"kineshim/cmd/shimctl/internal/client"
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
+	"kineshim/failover/lostwrites/reapply"
 	"kineshim/proto"
 )
 
@@ -46,7 +47,7 @@ The JSON output includes the values, in base64.`,
 		Args: command.NoArgs,
 		RunE: command.Run(func(ctx context.Context, _ []string) error {
 			return withLostWrites(ctx, a,
-				func(n *client.Node, sets []*lostSet) error { return listLost(ctx, a, n, sets, format) })
+				func(n *client.Node, sets []*reapply.Set) error { return listLost(ctx, a, n, sets, format) })
 		}),
 	}
 	cmd.Flags().VarP(&format, "output", "o", "output format")
@@ -64,7 +65,7 @@ safe to run again.`,
 		Example: `  shimctl lost-writes recover
   shimctl lost-writes recover --overwrite /registry/configmaps/shop/prices`,
 		RunE: command.Run(func(ctx context.Context, keys []string) error {
-			return withLostWrites(ctx, a, func(n *client.Node, sets []*lostSet) error {
+			return withLostWrites(ctx, a, func(n *client.Node, sets []*reapply.Set) error {
 				return recoverLost(ctx, a, n, sets, keys, overwrite)
 			})
 		}),
@@ -79,13 +80,14 @@ func newLostWritesDiscard(a *command.App) *cobra.Command {
 		Short: "delete the saved writes and clear the warning; asks for confirmation",
 		Args:  command.NoArgs,
 		RunE: command.Run(func(ctx context.Context, _ []string) error {
-			return withLostWrites(ctx, a, func(n *client.Node, sets []*lostSet) error { return discardLost(ctx, a, n, sets) })
+			return withLostWrites(ctx, a,
+				func(n *client.Node, sets []*reapply.Set) error { return discardLost(ctx, a, n, sets) })
 		}),
 	}
 }
 
 // withLostWrites calls f with the sets that the local node has saved.
-func withLostWrites(ctx context.Context, a *command.App, f func(*client.Node, []*lostSet) error) error {
+func withLostWrites(ctx context.Context, a *command.App, f func(*client.Node, []*reapply.Set) error) error {
 	if a.IsRemote() {
 		return exitcode.Errorf(exitcode.Unsafe,
 			"lost writes aren't available remotely: run shimctl on the server itself, as root")
@@ -95,7 +97,7 @@ func withLostWrites(ctx context.Context, a *command.App, f func(*client.Node, []
 		return err
 	}
 	defer n.Close()
-	sets, err := readLostSets(ctx, proto.NewLostWritesControlClient(n.Conn))
+	sets, err := reapply.Read(ctx, proto.NewLostWritesControlClient(n.Conn))
 	if err != nil {
 		return client.ExplainCallError(n.Address, err)
 	}
@@ -118,13 +120,13 @@ func describeEmptyArchive(name string, state *proto.NodeState) string {
 	return name + " has saved no lost writes so far. It checks for them when it rejoins the cluster: see shimctl status."
 }
 
-func listLost(ctx context.Context, a *command.App, n *client.Node, sets []*lostSet, format command.Format) error {
+func listLost(ctx context.Context, a *command.App, n *client.Node, sets []*reapply.Set, format command.Format) error {
 	for _, set := range sets {
 		for _, k := range set.Keys {
 			if !n.Status.GetServing() {
 				break
 			}
-			if err := k.compare(ctx, n.Conn, set.firstRevision); err != nil {
+			if err := set.Compare(ctx, n.Conn, k); err != nil {
 				return client.ExplainCallError(n.Address, err)
 			}
 		}
@@ -156,34 +158,35 @@ func listLost(ctx context.Context, a *command.App, n *client.Node, sets []*lostS
 	return w.Flush()
 }
 
-func recoverLost(ctx context.Context, a *command.App, n *client.Node, sets []*lostSet, keys []string,
+func recoverLost(ctx context.Context, a *command.App, n *client.Node, sets []*reapply.Set, keys []string,
 	overwrite bool) error {
 	for _, key := range keys {
-		if !slices.ContainsFunc(sets, func(s *lostSet) bool { return s.byKey[key] != nil }) {
+		if !slices.ContainsFunc(sets, func(s *reapply.Set) bool { return s.Has(key) }) {
 			return fmt.Errorf("no lost write of %s was saved: see shimctl lost-writes list", strconv.Quote(key))
 		}
 	}
 	if !n.Status.GetServing() {
 		return errors.New("the datastore is unavailable: see shimctl status")
 	}
-	counts := map[lostState]int{}
+	counts := map[reapply.State]int{}
 	for _, set := range sets {
 		for _, k := range set.Keys {
 			if len(keys) > 0 && !slices.Contains(keys, string(k.Key)) {
 				continue
 			}
-			if err := k.recover(ctx, n.Conn, set.firstRevision, overwrite); err != nil {
+			if err := set.Recover(ctx, n.Conn, k, overwrite); err != nil {
 				return fmt.Errorf("recover %s: %w; run the command again to continue", showKey(k.Key),
 					client.ExplainCallError(n.Address, err))
 			}
-			if counts[k.State]++; k.State != lostPresent {
+			counts[k.State]++
+			if k.State != reapply.Present {
 				fmt.Fprintf(a.Stdout, "%-9s  %s\n", k.State, showKey(k.Key))
 			}
 		}
 	}
 	fmt.Fprintf(a.Stdout, "Recovered %d keys; %d were already present, and %d have expired.\n",
-		counts[lostRecovered], counts[lostPresent], counts[lostExpired])
-	if conflicts := counts[lostConflict]; conflicts > 0 {
+		counts[reapply.Recovered], counts[reapply.Present], counts[reapply.Expired])
+	if conflicts := counts[reapply.Conflict]; conflicts > 0 {
 		return exitcode.Errorf(exitcode.Unsafe, "skipped %d keys that have been written since. To replace one: "+
 			"shimctl lost-writes recover --overwrite KEY", conflicts)
 	}
@@ -191,7 +194,7 @@ func recoverLost(ctx context.Context, a *command.App, n *client.Node, sets []*lo
 	return nil
 }
 
-func discardLost(ctx context.Context, a *command.App, n *client.Node, sets []*lostSet) error {
+func discardLost(ctx context.Context, a *command.App, n *client.Node, sets []*reapply.Set) error {
 	for _, set := range sets {
 		fmt.Fprintf(a.Stdout, "This deletes the only copy of the lost writes to %d keys", len(set.Keys))
 		if set.DataDirectory != "" {

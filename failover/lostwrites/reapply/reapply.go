@@ -1,4 +1,6 @@
-package integritycmd
+// Package reapply compares the writes that a node has lost with the cluster's keys, and applies them
+// again. It is a client of the etcd API, which the failover agent doesn't link.
+package reapply
 
 import (
 	"bytes"
@@ -15,42 +17,42 @@ import (
 	"kineshim/proto"
 )
 
-// lostState is how a lost change compares with the cluster; shimctl lost-writes list explains them.
-type lostState string
+// State is how a lost change compares with the cluster; shimctl lost-writes list explains them.
+type State string
 
 const (
-	lostUnknown   lostState = "unknown"
-	lostMissing   lostState = "missing"
-	lostConflict  lostState = "conflict"
-	lostExpired   lostState = "expired"
-	lostPresent   lostState = "present"
-	lostRecovered lostState = "recovered"
+	Unknown   State = "unknown"
+	Missing   State = "missing"
+	Conflict  State = "conflict"
+	Expired   State = "expired"
+	Present   State = "present"
+	Recovered State = "recovered"
 )
 
-// lostSet is what a node saved in one rejoin, reduced to the last change of each key.
-type lostSet struct {
-	ID            string     `json:"id"`
-	Saved         time.Time  `json:"saved"`
-	Incomplete    string     `json:"incomplete,omitempty"`
-	DataDirectory string     `json:"data_directory,omitempty"`
-	Doubt         string     `json:"doubt,omitempty"`
-	Keys          []*lostKey `json:"keys"`
+// Set is what a node saved in one rejoin, reduced to the last change of each key.
+type Set struct {
+	ID            string    `json:"id"`
+	Saved         time.Time `json:"saved"`
+	Incomplete    string    `json:"incomplete,omitempty"`
+	DataDirectory string    `json:"data_directory,omitempty"`
+	Doubt         string    `json:"doubt,omitempty"`
+	Keys          []*Key    `json:"keys"`
 
-	byKey map[string]*lostKey
+	byKey map[string]*Key
 	// firstRevision is the revision of the first lost change. Whatever the cluster has at or above it
 	// was written after the histories diverged.
 	firstRevision int64
 }
 
-// lostKey is a key's last lost change.
-type lostKey struct {
+// Key is a key's last lost change.
+type Key struct {
 	Key []byte `json:"key"`
 	// Change is "put" or "delete".
-	Change   string    `json:"change"`
-	Value    []byte    `json:"value,omitempty"`
-	Revision int64     `json:"revision"`
-	Lease    int64     `json:"lease,omitempty,string"`
-	State    lostState `json:"state"`
+	Change   string `json:"change"`
+	Value    []byte `json:"value,omitempty"`
+	Revision int64  `json:"revision"`
+	Lease    int64  `json:"lease,omitempty,string"`
+	State    State  `json:"state"`
 
 	// existed: the key existed when the histories diverged.
 	existed, deleted bool
@@ -59,12 +61,13 @@ type lostKey struct {
 	modRevision int64
 }
 
-func readLostSets(ctx context.Context, control proto.LostWritesControlClient) ([]*lostSet, error) {
+// Read returns the sets that a node has saved.
+func Read(ctx context.Context, control proto.LostWritesControlClient) ([]*Set, error) {
 	stream, err := control.Read(ctx, &proto.ReadLostWritesRequest{}, grpc.MaxCallRecvMsgSize(math.MaxInt32))
 	if err != nil {
 		return nil, err
 	}
-	sets := []*lostSet{}
+	sets := []*Set{}
 	for {
 		m, err := stream.Recv()
 		switch s := m.GetSet(); {
@@ -73,9 +76,9 @@ func readLostSets(ctx context.Context, control proto.LostWritesControlClient) ([
 		case err != nil:
 			return nil, err
 		case s != nil:
-			sets = append(sets, &lostSet{
+			sets = append(sets, &Set{
 				ID: s.Id, Saved: time.UnixMilli(s.SavedUnixMilli), Incomplete: s.Incomplete, DataDirectory: s.DataDirectory,
-				Doubt: s.Doubt, Keys: []*lostKey{}, byKey: map[string]*lostKey{},
+				Doubt: s.Doubt, Keys: []*Key{}, byKey: map[string]*Key{},
 			})
 		case m.GetChange() != nil && len(sets) > 0:
 			sets[len(sets)-1].add(m.GetChange())
@@ -83,14 +86,17 @@ func readLostSets(ctx context.Context, control proto.LostWritesControlClient) ([
 	}
 }
 
+// Has reports whether a change of the key was lost.
+func (s *Set) Has(key string) bool { return s.byKey[key] != nil }
+
 // add records the next change, in revision order.
-func (s *lostSet) add(c *proto.LostChange) {
+func (s *Set) add(c *proto.LostChange) {
 	if len(s.Keys) == 0 {
 		s.firstRevision = c.Revision
 	}
 	k := s.byKey[string(c.Key)]
 	if k == nil {
-		k = &lostKey{Key: c.Key, existed: c.Deleted || !c.Created, State: lostUnknown}
+		k = &Key{Key: c.Key, existed: c.Deleted || !c.Created, State: Unknown}
 		s.byKey[string(c.Key)], s.Keys = k, append(s.Keys, k)
 	}
 	k.Change, k.Value, k.Revision, k.Lease, k.deleted = "put", c.Value, c.Revision, c.Lease, c.Deleted
@@ -100,18 +106,18 @@ func (s *lostSet) add(c *proto.LostChange) {
 }
 
 // stateGiven compares the change with the key in the cluster, which is nil if it doesn't exist.
-func (k *lostKey) stateGiven(current *mvccpb.KeyValue, firstRevision int64) lostState {
+func (k *Key) stateGiven(current *mvccpb.KeyValue, firstRevision int64) State {
 	switch {
 	case current == nil && k.deleted, current != nil && !k.deleted && bytes.Equal(current.Value, k.Value):
-		return lostPresent
+		return Present
 	case current == nil && !k.existed, current != nil && current.ModRevision < firstRevision:
-		return lostMissing
+		return Missing
 	}
-	return lostConflict
+	return Conflict
 }
 
-// compare sets State from the cluster's current value.
-func (k *lostKey) compare(ctx context.Context, conn grpc.ClientConnInterface, firstRevision int64) error {
+// Compare sets the key's State from the cluster's current value.
+func (s *Set) Compare(ctx context.Context, conn grpc.ClientConnInterface, k *Key) error {
 	r, err := etcdserverpb.NewKVClient(conn).Range(ctx, &etcdserverpb.RangeRequest{Key: k.Key},
 		grpc.MaxCallRecvMsgSize(math.MaxInt32))
 	if err != nil {
@@ -121,25 +127,24 @@ func (k *lostKey) compare(ctx context.Context, conn grpc.ClientConnInterface, fi
 	if len(r.Kvs) > 0 {
 		current = r.Kvs[0]
 	}
-	k.State, k.modRevision = k.stateGiven(current, firstRevision), current.GetModRevision()
-	if k.State == lostPresent || k.Lease == 0 {
+	k.State, k.modRevision = k.stateGiven(current, s.firstRevision), current.GetModRevision()
+	if k.State == Present || k.Lease == 0 {
 		return nil
 	}
 	lease, err := etcdserverpb.NewLeaseClient(conn).LeaseTimeToLive(ctx, &etcdserverpb.LeaseTimeToLiveRequest{ID: k.Lease})
 	if err == nil && lease.TTL < 0 {
-		k.State = lostExpired
+		k.State = Expired
 	}
 	return err
 }
 
-// recover applies the change if it is missing, or in conflict and overwrite is set. A key that is
+// Recover applies the change if it is missing, or in conflict and overwrite is set. A key that is
 // written between the comparison and the change is left alone, as a conflict.
-func (k *lostKey) recover(ctx context.Context, conn grpc.ClientConnInterface, firstRevision int64,
-	overwrite bool) error {
-	if err := k.compare(ctx, conn, firstRevision); err != nil {
+func (s *Set) Recover(ctx context.Context, conn grpc.ClientConnInterface, k *Key, overwrite bool) error {
+	if err := s.Compare(ctx, conn, k); err != nil {
 		return err
 	}
-	if k.State != lostMissing && !(overwrite && k.State == lostConflict) {
+	if k.State != Missing && !(overwrite && k.State == Conflict) {
 		return nil
 	}
 	change := &etcdserverpb.RequestOp{Request: &etcdserverpb.RequestOp_RequestPut{
@@ -160,8 +165,9 @@ func (k *lostKey) recover(ctx context.Context, conn grpc.ClientConnInterface, fi
 	if err != nil {
 		return err
 	}
-	if k.State = lostConflict; r.Succeeded {
-		k.State = lostRecovered
+	k.State = Conflict
+	if r.Succeeded {
+		k.State = Recovered
 	}
 	return nil
 }
