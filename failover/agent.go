@@ -7,7 +7,8 @@
 //   - decide: the rules
 //   - actions: what the rules ask for, such as a takeover, going solo, or a rebuild
 //   - gate: whether this node may answer clients at this moment
-//   - control, pgupgrade/cutover: operators' requests
+//   - control, cutover, shutdown: operators' requests
+//   - lostwrites: committed changes that only this node has
 //   - report: status and metrics
 //
 // integration/sim runs all of them against models of PostgreSQL, disks and links.

@@ -1,16 +1,18 @@
 // Package k3s has no code. It says where everything about k3s is.
 //
-// Below this directory is what several programs need to know about k3s:
+// The packages below it:
 //
 //   - k3sconfig reads a server's configuration files, its service and its tokens.
-//   - k3ssetup stores what both servers' k3s share, and writes kineshim's drop-in.
 //   - k3sdata reads what k3s keeps in its datastore, and compares it with a server's files.
+//   - k3ssetup stores what both servers' k3s share, decides whether k3s may be configured or
+//     installed, and writes kineshim's drop-in.
+//   - k3smove moves a server's k3s into kineshim and out of it, and repairs it after a restore.
 //
-// These use it:
+// These use them:
 //
 //   - enroll configures k3s in init and join.
-//   - cmd/shimctl has the k3s commands (configure, install-command, prepare, kubeconfig, migrate,
-//     leave and repair), and doctor's checks of k3s.
+//   - cmd/shimctl/k3scmd has the k3s commands.
+//   - doctor/kubecheck and doctor/podnetwork check a server's k3s.
 //   - kineshim/snapshot/opener finds a k3s's datastore for an import.
 //   - backup/backupconfig puts k3s's tokens and version into the backup, and backup/recovery restores
 //     them. enroll/replacement passes the tokens to a new server.
