@@ -89,7 +89,7 @@ kine-releases: setup ## hand the table over between kineshim and releases of kin
 	@KINESHIM_LONG=1 go test ./integration/engine/handover -run TestEveryReleaseOfKine -count=1 -timeout 30m -v $(TESTFLAGS)
 
 .PHONY: upgrade-test
-upgrade-test: setup build ## clusters of released versions change to this one and back: under load, with failovers between, and in every order from the stable release
+upgrade-test: setup build ## the previous release's members change to this version and back, in every order; every release's cluster is upgraded with all members stopped, and its snapshots and backups are restored
 	@KINESHIM_BIN_DIR="$(abspath $(BIN))" KINESHIM_LONG=1 go test ./integration/e2e/upgrade -count=1 -timeout 3h -v $(TESTFLAGS)
 
 .PHONY: damage-test

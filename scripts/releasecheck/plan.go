@@ -108,10 +108,8 @@ func split(function, body string) []string {
 			}
 		}
 	case function == "TestUpgrade_EveryOrderWithFailovers":
-		for _, release := range upgrade.Releases {
-			for _, order := range release.Orders() {
-				subtests = append(subtests, release.Name+"/"+strings.Join(order, "_"))
-			}
+		for _, order := range upgrade.Orders() {
+			subtests = append(subtests, strings.Join(order, "_"))
 		}
 	case isPerRelease:
 		for _, release := range upgrade.Releases {

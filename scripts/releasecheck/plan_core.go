@@ -58,9 +58,10 @@ var coreOfDiskFaults = []string{
 }
 
 var coreOfReleases = []string{
-	"TestRollingUpgrade_AndDowngrade/" + upgrade.Releases[len(upgrade.Releases)-1].Name,
-	"TestUpgrade_EveryOrderWithFailovers/" + upgrade.Stable + "/w_b_a",
-	"TestBackup_OfReleaseIsRestored/" + upgrade.Stable,
+	"TestRollingUpgrade_AndDowngrade",
+	"TestUpgrade_EveryOrderWithFailovers/w_b_a",
+	"TestStoppedUpgrade_KeepsEverything/" + upgrade.Releases[0].Name,
+	"TestBackup_OfReleaseIsRestored/" + upgrade.Previous.Name,
 }
 
 var coreOfSite = []string{

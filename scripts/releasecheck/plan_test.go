@@ -82,8 +82,8 @@ func TestPlan_SplitsOnlyTestsWithASubtestPerRelease(t *testing.T) {
 	p, _ := loadProject(t)
 
 	for _, want := range []string{
-		"TestSettings_AcrossVersions/0.5.0", "TestBackup_OfReleaseIsRestored/0.5.0",
-		"TestReleaseIsBuilt", "TestRemoteWitness_NeedsTwoNewServers", "TestHandover_WithoutWitnessToRelease",
+		"TestStoppedUpgrade_KeepsEverything/0.5.0", "TestBackup_OfReleaseIsRestored/0.5.0",
+		"TestReleaseIsBuilt", "TestSettings_AcrossVersions", "TestHandover_WithoutWitnessToRelease",
 	} {
 		if !slices.Contains(p.testsOf("releases"), want) {
 			t.Errorf("the suite releases lacks %s", want)

@@ -5,11 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -35,45 +33,20 @@ func TestBackup_OfReleaseIsRestored(t *testing.T) {
 }
 
 func restoreBackupOf(t *testing.T, release Release) {
-	dir := sharedDir(t)
-	destination, keyFile := filepath.Join(dir, "backup"), filepath.Join(dir, "recovery-key")
-	db := &shop{passwordFile: filepath.Join(dir, "password")}
-	must(t, os.WriteFile(db.passwordFile, []byte(shopPassword), 0o644))
-
+	db := newShop(t)
 	r := createdBy(t, release, db.configure)
 	r.runsOn(t, release, true)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*foundWithin+2*armWithin)
 	defer cancel()
 	db.fill(ctx, t, r)
 	s := r.store(t)
-	out, err := output(ctx, r.old.Shimctl, "--socket", r.SocketPath(cluster.A), "backup", "setup", destination,
-		"--same-disk", "--interval", "1s")
-	must(t, err)
-	must(t, os.WriteFile(keyFile, []byte(recoveryKey.FindString(out)), 0o644))
+	from := r.setUpBackup(ctx, t)
 	last := s.changeKeys(ctx, t)
-	r.waitStatus(t, cluster.Other(r.primary(t)), "the changes are in the backup", func(st *proto.StatusResponse) bool {
-		return st.GetBackup().GetStoredRevision() >= last
-	})
+	r.waitBackedUp(t, last)
 	want, wantRows := s.lookAtBackedUp(ctx, t, cluster.A), db.rows(ctx, t, r)
 	must(t, r.Abandon())
 
-	s.r = createdBy(t, release, db.configure, func(o *cluster.Options) {
-		o.Binaries, o.InitFlags = r.now, []string{"--from", destination, "--recovery-key-file", keyFile}
-	})
-	s.r.runsOn(t, release, false)
-	testenv.Until(t, "the recovery has removed its staging directory", func() bool {
-		_, err := os.Stat(filepath.Join(s.r.DataDir(cluster.A), "recovery"))
-		return errors.Is(err, fs.ErrNotExist)
-	})
-	s.r.login(t, "root")
-	for _, node := range cluster.DataNodes {
-		got := s.lookAtBackedUp(ctx, t, node)
-		for _, what := range slices.Sorted(maps.Keys(want)) {
-			if got[what] != want[what] {
-				t.Errorf("%s through %s: %s\nwant %s", what, node, short(got[what]), short(want[what]))
-			}
-		}
-	}
+	s.recoverFrom(t, from, want, db.configure)
 	if got := db.rows(ctx, t, s.r); got != wantRows {
 		t.Errorf("the database has %s\nwant %s", short(got), short(wantRows))
 	}
@@ -82,6 +55,47 @@ func restoreBackupOf(t *testing.T, release Release) {
 	if put.Header.Revision <= last {
 		t.Errorf("a new write has revision %d, and the backup has %d", put.Header.Revision, last)
 	}
+}
+
+// recoverFrom has this version recover a backup on new machines, which s uses from then on. Both
+// servers must show what is wanted.
+func (s *stored) recoverFrom(t *testing.T, from []string, want map[string]string, change ...func(*cluster.Options)) {
+	t.Helper()
+	release, now := s.r.release, s.r.now
+	change = append(change, func(o *cluster.Options) { o.Binaries, o.InitFlags = now, from })
+	s.r = createdBy(t, release, change...)
+	s.r.runsOn(t, release, false)
+	testenv.Until(t, "the recovery has removed its staging directory", func() bool {
+		_, err := os.Stat(filepath.Join(s.r.DataDir(cluster.A), "recovery"))
+		return errors.Is(err, fs.ErrNotExist)
+	})
+
+	s.r.login(t, "root")
+	ctx, cancel := context.WithTimeout(t.Context(), 2*askWithin)
+	defer cancel()
+	for _, node := range cluster.DataNodes {
+		compare(t, node, s.lookAtBackedUp(ctx, t, node), want)
+	}
+}
+
+// setUpBackup has the release begin a backup, and returns the flags with which to read it.
+func (r *rig) setUpBackup(ctx context.Context, t *testing.T) (from []string) {
+	t.Helper()
+	dir := sharedDir(t)
+	destination, keyFile := filepath.Join(dir, "backup"), filepath.Join(dir, "recovery-key")
+
+	out, err := output(ctx, r.old.Shimctl, "--socket", r.SocketPath(cluster.A), "backup", "setup", destination,
+		"--same-disk", "--interval", "1s")
+	must(t, err)
+	must(t, os.WriteFile(keyFile, []byte(recoveryKey.FindString(out)), 0o644))
+	return []string{"--from", destination, "--recovery-key-file", keyFile}
+}
+
+func (r *rig) waitBackedUp(t *testing.T, revision int64) {
+	t.Helper()
+	r.waitStatus(t, cluster.Other(r.primary(t)), "the changes are in the backup", func(s *proto.StatusResponse) bool {
+		return s.GetBackup().GetStoredRevision() >= revision
+	})
 }
 
 var recoveryKey = regexp.MustCompile(`AGE-SECRET-KEY-1\w+`)
@@ -139,6 +153,13 @@ const shopPassword = "correct-horse"
 type shop struct {
 	passwordFile string
 	network      cluster.Network // of the cluster that was configured last
+}
+
+func newShop(t *testing.T) *shop {
+	t.Helper()
+	s := &shop{passwordFile: filepath.Join(sharedDir(t), "password")}
+	must(t, os.WriteFile(s.passwordFile, []byte(shopPassword), 0o644))
+	return s
 }
 
 // shopPort is on each node's own loopback address. It isn't 5432, where the machine's PostgreSQL may

@@ -23,9 +23,13 @@ func (r Release) version() string {
 	return r.Name
 }
 
+func releaseNamed(name string) Release {
+	return Releases[slices.IndexFunc(Releases, func(r Release) bool { return r.Name == name })]
+}
+
 // before reports whether r is older than the named release.
 func (r Release) before(name string) bool {
-	return slices.Index(Releases, r) < slices.IndexFunc(Releases, func(o Release) bool { return o.Name == name })
+	return slices.Index(Releases, r) < slices.Index(Releases, releaseNamed(name))
 }
 
 // ErrNoHistory is for a source archive or a shallow clone. A full clone that lacks a release's

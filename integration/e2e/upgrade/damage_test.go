@@ -12,27 +12,23 @@ import (
 
 // Each version's damaged primary hands over to the other version, which then repairs it.
 func TestRepair_BetweenVersions(t *testing.T) {
-	eachRelease(t, func(t *testing.T, release Release) {
-		if release.before("0.4.0") {
-			t.Skip("this release has no scrub")
+	long(t)
+	r := createdBy(t, Previous)
+	r.change(t, cluster.B, r.now)
+	r.waitArmed(t)
+	r.damaged = true
+	for range cluster.DataNodes {
+		victim := r.primary(t)
+		r.damageTemplate(t, victim)
+		if r.Verify(t.Context()) == nil {
+			t.Fatalf("%s has not found the damage", victim)
 		}
-		r := createdBy(t, release)
-		r.change(t, cluster.B, r.now)
+		r.waitStatus(t, victim, victim+" is repaired", func(s *proto.StatusResponse) bool {
+			return cluster.Self(s).GetIntegrity().GetRepairedUnixMilli() != 0
+		})
 		r.waitArmed(t)
-		r.damaged = true
-		for range cluster.DataNodes {
-			victim := r.primary(t)
-			r.damageTemplate(t, victim)
-			if r.Verify(t.Context()) == nil {
-				t.Fatalf("%s has not found the damage", victim)
-			}
-			r.waitStatus(t, victim, victim+" is repaired", func(s *proto.StatusResponse) bool {
-				return cluster.Self(s).GetIntegrity().GetRepairedUnixMilli() != 0
-			})
-			r.waitArmed(t)
-			testenv.Eventually(t, "both copies are intact", func() error { return r.Verify(t.Context()) })
-		}
-	})
+		testenv.Eventually(t, "both copies are intact", func() error { return r.Verify(t.Context()) })
+	}
 }
 
 // The standby is down, so no clone can end the finding that the release has stored.
@@ -58,10 +54,12 @@ func TestFinding_OfReleaseIsWithdrawn(t *testing.T) {
 			return cluster.Self(s).GetDataDamaged()
 		})
 
-		must(t, r.Stop(t.Context(), cluster.A))
+		must(t, r.StopAll(t.Context()))
 		must(t, os.WriteFile(path, intact, 0o600))
-		r.use(t, cluster.A, r.now)
-		must(t, r.Start(t.Context(), cluster.A))
+		for _, node := range []string{cluster.Witness, cluster.A} {
+			r.use(t, node, r.now)
+			must(t, r.Start(t.Context(), node))
+		}
 		r.waitStatus(t, cluster.A, "the finding is withdrawn", func(s *proto.StatusResponse) bool {
 			self := cluster.Self(s)
 			return self.GetIntegrity().GetWithdrawnUnixMilli() != 0 && !self.GetDataDamaged()

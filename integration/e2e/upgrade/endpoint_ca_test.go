@@ -138,9 +138,8 @@ func TestEndpointCA_SurvivesFailoverAndRollbackAtEachStep(t *testing.T) {
 		must(t, os.WriteFile(filepath.Join(dir, "systemctl"), []byte(systemctlScript), 0o755))
 		env[node] = []string{"PATH=" + dir + ":" + os.Getenv("PATH")}
 	}
-	lastWithout := Releases[slices.IndexFunc(Releases, func(r Release) bool { return r.Name == "0.7.0" })]
 	r := &k3sRig{systemd: systemd, k3s: map[string]*tls.Config{}}
-	r.rig = createdBy(t, lastWithout, func(o *cluster.Options) {
+	r.rig = createdBy(t, releaseNamed("0.7.0"), func(o *cluster.Options) {
 		o.Network, o.Extra, o.Certificates, o.Env = "", nil, true, env
 	})
 	r.restartK3s(t, a)

@@ -9,7 +9,7 @@ import (
 
 // The standby needs nothing new for a handover without the witness.
 func TestHandover_WithoutWitnessToRelease(t *testing.T) {
-	r := createdBy(t, Releases[len(Releases)-1])
+	r := createdBy(t, Previous)
 	r.change(t, cluster.A, r.now)
 	r.waitArmed(t)
 	l := r.startLoad(t)

@@ -28,12 +28,28 @@ const (
 	askWithin   = 30 * time.Second
 )
 
-// testedReleases returns the newest release, or all of them in a long run.
+// testedReleases returns the previous release, or all of them in a long run.
 func testedReleases() []Release {
 	if testenv.IsLong() {
 		return Releases
 	}
-	return Releases[len(Releases)-1:]
+	return []Release{Previous}
+}
+
+// long makes the test a parallel one that only long runs include.
+func long(t *testing.T) {
+	t.Helper()
+	testenv.Long(t, "upgrade-test")
+	t.Parallel()
+}
+
+// eachRelease makes the test a long one, with a subtest for each release.
+func eachRelease(t *testing.T, try func(t *testing.T, release Release)) {
+	t.Helper()
+	long(t)
+	for _, release := range Releases {
+		t.Run(release.Name, func(t *testing.T) { try(t, release) })
+	}
 }
 
 // programs are the binaries of all versions, each built once.

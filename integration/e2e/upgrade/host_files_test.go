@@ -4,7 +4,6 @@ import (
 	"encoding/base64"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -69,9 +68,7 @@ func TestBackup_HasBothServersFilesAndReleaseRestoresIt(t *testing.T) {
 	t.Parallel()
 	testenv.RootWith(t, testenv.SysAdmin)
 	const a, b = cluster.A, cluster.B
-	// This is the last release that backs up no such files.
-	release := Releases[slices.IndexFunc(Releases, func(r Release) bool { return r.Name == "0.5.0" })]
-	h := hosts{t: t, dir: sharedDir(t), rig: createdBy(t, release)}
+	h := hosts{t: t, dir: sharedDir(t), rig: createdBy(t, Previous)}
 	destination, keyFile := filepath.Join(h.dir, "backup"), filepath.Join(h.dir, "recovery-key")
 	h.writeRegistries(a, "1")
 	h.writeRegistries(b, "1")
@@ -80,13 +77,14 @@ func TestBackup_HasBothServersFilesAndReleaseRestoresIt(t *testing.T) {
 	h.waitArmed(t)
 	out := h.shimctl(a, "backup", "setup", destination, "--same-disk", "--interval", "1s")
 	must(t, os.WriteFile(keyFile, []byte(recoveryKey.FindString(out)), 0o644))
-	h.expectDoctor(a, "configuration files: it runs an older version")
 
-	h.change(t, b, h.now)
-	h.waitArmed(t)
+	t.Log("the versions exchange their files")
 	h.expectDoctor(b, "missing or outdated: "+registriesFile)
 	h.shimctl(b, "backup", "now")
 	h.expectDoctor(b, "configuration files is up to date")
+
+	h.change(t, b, h.now)
+	h.waitArmed(t)
 
 	t.Log("a damaged copy is replaced")
 	must(t, os.Truncate(filepath.Join(h.DataDir(a), "host-files.json"), 20))

@@ -2,7 +2,6 @@ package upgrade
 
 import (
 	"context"
-	"slices"
 	"testing"
 	"time"
 
@@ -15,9 +14,8 @@ import (
 type load struct {
 	*clusterload.Load
 	r *rig
-	// away are the periods in which nodes were down, and cut those in which a stopping node cut off
-	// its requests, which only releases before 0.3.0 may do.
-	away, cut []absence
+	// away are the periods in which nodes were down.
+	away []absence
 }
 
 // absence is a period in which a node was down, or not yet responding, on the recorder's clock.
@@ -63,11 +61,7 @@ func (l *load) waitWrite(t *testing.T, endpoint string, after int64) int64 {
 func (l *load) change(t *testing.T, node string, to cluster.Binaries) {
 	t.Helper()
 	began := l.Now()
-	cuts := l.r.runs(node) == l.r.old && l.r.release.before("0.3.0")
 	l.r.change(t, node, to)
-	if cuts {
-		l.cut = append(l.cut, absence{both, began, l.Now()})
-	}
 	l.back(t, node, began)
 }
 
@@ -111,8 +105,7 @@ func (l *load) finish(t *testing.T) {
 // errorsShown is how many client errors a failed test lists.
 const errorsShown = 10
 
-// noErrors checks that the only failed requests were those to a node that was down, and those that
-// a stopping release cut off.
+// noErrors checks that the only failed requests were those to a node that was down.
 func (l *load) noErrors(t *testing.T) {
 	t.Helper()
 	n := 0
@@ -131,7 +124,7 @@ func (l *load) noErrors(t *testing.T) {
 }
 
 func (l *load) wasAway(e audit.Entry) bool {
-	for _, a := range slices.Concat(l.away, l.cut) {
+	for _, a := range l.away {
 		if a.node == e.Endpoint && e.Start <= a.to && e.End >= a.from {
 			return true
 		}

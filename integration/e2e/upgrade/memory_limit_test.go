@@ -3,7 +3,6 @@ package upgrade
 import (
 	"errors"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -23,8 +22,7 @@ func TestMemoryLimit_UpgradeGrantsOneTenthOnce(t *testing.T) {
 	const large, small = cluster.A, cluster.B
 	mounts, err := cluster.WithMemory(filepath.Join(t.TempDir(), "meminfo"), 64<<20)
 	must(t, err)
-	lastWithoutLimit := Releases[slices.IndexFunc(Releases, func(r Release) bool { return r.Name == "0.7.0" })]
-	r := createdBy(t, lastWithoutLimit, func(o *cluster.Options) {
+	r := createdBy(t, releaseNamed("0.7.0"), func(o *cluster.Options) {
 		o.Mounts = map[string][]cluster.Mount{small: mounts}
 	})
 	ctx := t.Context()

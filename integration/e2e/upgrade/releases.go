@@ -11,8 +11,8 @@ type Release struct {
 	InitialLevel uint32
 }
 
-// Releases are the released versions whose clusters must keep working under this one, oldest first.
-// `make upgrade-test` tests all of them. Add each new release here.
+// Releases are the released versions whose data this one must open, oldest first. `make upgrade-test`
+// tests all of them. Add each new release here.
 var Releases = []Release{
 	{"0c863f4826bc09280f9d7b45dab0307484c82a3b", "0.1.0", 1, 1},
 	{"5280d9ede38d91ae27854c3e3d2df7461b7306f1", "0.2.0", 3, 1},
@@ -24,16 +24,11 @@ var Releases = []Release{
 	{"2a5d00f08313b7ece725c92e3f1e9b40365c8c8c", "0.7.0", 3, 3},
 }
 
-// Stable names the release that users run. The tests that have many variants run all of them only
-// with this one.
-const Stable = "0.7.0"
+// Previous is the only release whose members may run beside this version.
+var Previous = Releases[len(Releases)-1]
 
-// Orders returns the orders in which the members are upgraded from the release, and rolled back:
-// all six for the stable release, and otherwise the manual's.
-func (r Release) Orders() [][]string {
+// Orders returns all orders in which the members can be upgraded, and rolled back.
+func Orders() [][]string {
 	const a, b, w = cluster.A, cluster.B, cluster.Witness
-	if r.Name != Stable {
-		return [][]string{{w, b, a}}
-	}
 	return [][]string{{a, b, w}, {a, w, b}, {b, a, w}, {b, w, a}, {w, a, b}, {w, b, a}}
 }

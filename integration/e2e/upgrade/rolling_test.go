@@ -17,28 +17,19 @@ import (
 // everything that the release has stored is still there. The way back is the same.
 func TestRollingUpgrade_AndDowngrade(t *testing.T) {
 	t.Parallel()
-	for _, release := range testedReleases() {
-		t.Run(release.Name, func(t *testing.T) {
-			t.Parallel()
-			rollForwardAndBack(t, release)
-		})
-	}
-}
-
-func rollForwardAndBack(t *testing.T, release Release) {
-	r := createdBy(t, release)
-	r.runsOn(t, release, true)
+	r := createdBy(t, Previous)
+	r.runsOn(t, Previous, true)
 	r.showsStatus(t)
 	s := r.store(t)
 	l := r.startLoad(t)
 	l.roll(t, r.now)
-	r.runsOn(t, release, false)
+	r.runsOn(t, Previous, false)
 	s.check(t)
 	must(t, r.Verify(t.Context()))
 	l.roll(t, r.old)
-	r.runsOn(t, release, true)
+	r.runsOn(t, Previous, true)
 	s.check(t)
-	l.roll(t, r.now) // the release has written rows without digests
+	l.roll(t, r.now)
 	must(t, r.Verify(t.Context()))
 	l.finish(t)
 	l.noErrors(t)

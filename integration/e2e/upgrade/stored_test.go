@@ -58,18 +58,6 @@ func (r *rig) store(t *testing.T) *stored {
 	return s
 }
 
-// storeData is store without the traces of an operator.
-func (r *rig) storeData(t *testing.T) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*askWithin)
-	defer cancel()
-	s := &stored{r: r}
-	s.writeKeys(ctx, t)
-	s.writeUsers(ctx, t)
-	s.seen = s.lookAtData(ctx, t, cluster.A).seen
-	s.compare(t, cluster.B, s.lookAtData(ctx, t, cluster.B).seen)
-}
-
 func (s *stored) writeKeys(ctx context.Context, t *testing.T) {
 	t.Helper()
 	do := func(_ any, err error) {
@@ -166,20 +154,20 @@ func (s *stored) check(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*askWithin)
 	defer cancel()
 	for _, node := range cluster.DataNodes {
-		s.compare(t, node, s.look(ctx, t, node))
+		compare(t, node, s.look(ctx, t, node), s.seen)
 	}
 }
 
-// compare checks that a node shows what was seen first.
-func (s *stored) compare(t *testing.T, node string, now map[string]string) {
+// compare checks that a node shows what was seen before.
+func compare(t *testing.T, node string, got, want map[string]string) {
 	t.Helper()
-	for _, what := range slices.Sorted(maps.Keys(s.seen)) {
-		if now[what] != s.seen[what] {
-			t.Errorf("%s through %s: %s\nwant %s", what, node, short(now[what]), short(s.seen[what]))
+	for _, what := range slices.Sorted(maps.Keys(want)) {
+		if got[what] != want[what] {
+			t.Errorf("%s through %s: %s\nwant %s", what, node, short(got[what]), short(want[what]))
 		}
 	}
-	if len(now) != len(s.seen) {
-		t.Errorf("%d things seen through %s, %d before", len(now), node, len(s.seen))
+	if len(got) != len(want) {
+		t.Errorf("%d things seen through %s, %d before", len(got), node, len(want))
 	}
 }
 
@@ -217,19 +205,13 @@ func answer[T any](s *sight, what string, show func(T) any) func(T, error) {
 // with time.
 func (s *stored) look(ctx context.Context, t *testing.T, node string) map[string]string {
 	t.Helper()
-	at := s.lookAtData(ctx, t, node)
-	s.lookAsOperator(ctx, at)
-	s.lookAtFiles(at)
-	return at.seen
-}
-
-func (s *stored) lookAtData(ctx context.Context, t *testing.T, node string) *sight {
-	t.Helper()
 	at := &sight{t, node, map[string]string{}}
 	s.lookAtKeys(ctx, at)
 	s.lookAtLeases(ctx, at)
 	s.lookAtUsers(ctx, at)
-	return at
+	s.lookAsOperator(ctx, at)
+	s.lookAtFiles(at)
+	return at.seen
 }
 
 func (s *stored) lookAtKeys(ctx context.Context, at *sight) {
@@ -304,10 +286,7 @@ func (s *stored) lookAsOperator(ctx context.Context, at *sight) {
 		}
 		return events
 	})(control.History(ctx, &proto.HistoryRequest{}))
-	shimctl := s.r.old.Shimctl // whose responses must be the same
-	if at.node == cluster.B {
-		shimctl = s.r.now.Shimctl
-	}
+	shimctl := s.r.shimctlFor(at.node)
 	snapshot, err := output(ctx, shimctl, "snapshot", "status", "-o", "json", s.file("stored.snap"))
 	must(at.t, err)
 	var fields map[string]any
@@ -320,6 +299,18 @@ func (s *stored) lookAsOperator(ctx context.Context, at *sight) {
 	at.note("carol's credentials", "", err)
 	_, err = output(ctx, shimctl, "--credentials", s.file("dave.json"), "history")
 	at.note("dave's credentials", err != nil && strings.Contains(err.Error(), "revoked"), nil)
+}
+
+// shimctlFor returns the shimctl with which to look through the node. That of either version must
+// work with both, if the other one is the previous release.
+func (r *rig) shimctlFor(node string) string {
+	switch {
+	case r.release != Previous:
+		return r.runs(node).Shimctl
+	case node == cluster.A:
+		return r.old.Shimctl
+	}
+	return r.now.Shimctl
 }
 
 // lookAtFiles reads the files that no version may change.
