@@ -150,7 +150,7 @@ func savedFile(seed uint64, dataDir string) []byte {
 
 	order := oneOf[binary.AppendByteOrder](a, binary.LittleEndian, binary.BigEndian)
 	var encoded []byte
-	for _, unit := range utf16.Encode([]rune(text)) {
+	for _, unit := range utf16.Encode([]rune("\ufeff" + strings.TrimPrefix(text, "\ufeff"))) {
 		encoded = order.AppendUint16(encoded, unit)
 	}
 	return encoded

@@ -106,8 +106,8 @@ func mayExist(path string) bool {
 // whyMisleading returns "" unless the text differs from what an editor shows. Such a path isn't
 // corrected, because that could allow a directory that nobody has named.
 func whyMisleading(text string) string {
-	if !utf8.ValidString(text) {
-		return "bytes in an older encoding: save the file as UTF-8"
+	if strings.ContainsRune(text, utf8.RuneError) { // invalid bytes, or half a character of UTF-16
+		return "bytes that are damaged or in an older encoding: save the file as UTF-8"
 	}
 	why, _ := textinput.FirstLookalike(text)
 	return why

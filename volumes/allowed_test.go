@@ -97,7 +97,8 @@ func TestReadAllowed_EachLineWorksOrIsReported(t *testing.T) {
 
 		end := pick("\n", "\r\n", "\r")
 		text := pick("", "\ufeff") + "# Bob’s disks" + end + strings.Join(lines, end) + pick("", end)
-		encodings := [][]byte{[]byte(text), inUTF16(binary.LittleEndian, text), inUTF16(binary.BigEndian, text)}
+		marked := "\ufeff" + strings.TrimPrefix(text, "\ufeff")
+		encodings := [][]byte{[]byte(text), inUTF16(binary.LittleEndian, marked), inUTF16(binary.BigEndian, marked)}
 		h := readAllowedFrom(t, encodings[r.IntN(len(encodings))])
 
 		warnings, missing := fmt.Sprint(h.Warnings), 0

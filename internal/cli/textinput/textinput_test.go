@@ -19,50 +19,58 @@ func inUTF16(order binary.AppendByteOrder, text string) []byte {
 func TestTextIsReadAsEditorsSaveIt(t *testing.T) {
 	const text = "node: a # für uns 𝄞\r\n"
 	for name, b := range map[string][]byte{
-		"UTF-8":                        []byte(text),
-		"with a byte-order mark":       []byte("\ufeff" + text),
-		"UTF-16":                       inUTF16(binary.LittleEndian, "\ufeff"+text),
-		"UTF-16, big-endian":           inUTF16(binary.BigEndian, "\ufeff"+text),
-		"UTF-16 without a mark":        inUTF16(binary.LittleEndian, text),
-		"big-endian, without one also": inUTF16(binary.BigEndian, text),
+		"UTF-8":                  []byte(text),
+		"with a byte-order mark": []byte("\ufeff" + text),
+		"UTF-16":                 inUTF16(binary.LittleEndian, "\ufeff"+text),
+		"UTF-16, big-endian":     inUTF16(binary.BigEndian, "\ufeff"+text),
 	} {
 		if got, err := Text(b); err != nil || string(got) != text {
 			t.Errorf("%s: %q, %v", name, got, err)
 		}
 	}
-	if _, err := Text([]byte("node: a\n# f\xfcr uns\n")); err == nil ||
-		!strings.Contains(err.Error(), "line 2, character 4: the byte 0xFC") || !strings.Contains(err.Error(), "iconv") {
-		t.Errorf("an older encoding: %v", err)
-	}
-	if _, err := Text([]byte("\xff\xfea")); err == nil {
-		t.Error("half a character was taken")
+}
+
+func TestText_RefusesOtherEncodings(t *testing.T) {
+	for file, want := range map[string]string{
+		"node: a\n# f\xfcr uns\n":                       "line 2, character 4: the byte 0xFC",
+		string(inUTF16(binary.LittleEndian, "node: a")): "line 1, character 2: the byte 0x00",
+		string(inUTF16(binary.BigEndian, "node: a")):    "line 1, character 1: the byte 0x00",
+	} {
+		if _, err := Text([]byte(file)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("Text(%q) = %v; want %q", file, err, want)
+		}
 	}
 }
 
-func TestJSONSurvivesATerminal(t *testing.T) {
+func TestLenient_KeepsAPasswordsBytes(t *testing.T) {
+	for _, password := range []string{"", "a", "\xff", "p\xe4ss\r\n", strings.Repeat("\xe4", 10_000)} {
+		for _, file := range []string{password, "\ufeff" + password} {
+			if got := Lenient([]byte(file)); string(got) != password {
+				t.Errorf("Lenient(%.20q) = %.20q; want %.20q", file, got, password)
+			}
+		}
+	}
+}
+
+func TestJSON_ReadsCarriedFiles(t *testing.T) {
 	type carried struct{ Name, PEM string }
 	want := carried{"b", "-----BEGIN CERTIFICATE-----\nMIIB+/=\n"}
 	text, err := json.MarshalIndent(want, "", "  ")
 	if err != nil {
 		t.Fatal(err)
 	}
-	var wrapped strings.Builder
-	for i, c := range string(text) {
-		if wrapped.WriteRune(c); i%7 == 6 {
-			wrapped.WriteString("\r\n")
-		}
-	}
-	for _, b := range []string{string(text), "\ufeff" + strings.ReplaceAll(string(text), "\n", "\r\n"), wrapped.String()} {
+	for _, b := range []string{string(text), "\ufeff" + strings.ReplaceAll(string(text), "\n", "\r\n")} {
 		var got carried
 		if err := JSON([]byte(b), &got); err != nil || got != want {
 			t.Errorf("%q: %+v, %v", b, got, err)
 		}
 	}
 	for b, says := range map[string]string{
+		"":                                 "copy the file itself",
 		string(text[:30]):                  "copy the file itself",
-		"{\n  “Name”: \"b\"}":              "line 2, character 3: a typographic quote",
-		"{\n\u00a0\"Name\": \"b\"}":        "line 2, character 1: a no-break space",
-		"{\"Name\": \"b\"\n\"PEM\": \"\"}": "line 2, character 1: invalid character",
+		"{\n  “Name”: \"b\"}":              "line 2: invalid character '“'",
+		"{\n\"PEM\": \"MII\r\nB\"}":        "line 2: invalid character",
+		"{\"Name\": \"b\"\n\"PEM\": \"\"}": "line 2: invalid character",
 	} {
 		if err := JSON([]byte(b), &carried{}); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("%q: %v; want %q", b, err, says)
