@@ -11,24 +11,53 @@ func Normalize(key string) string {
 	return strings.NewReplacer("_", "", "-", "", " ", "", ".", "").Replace(strings.ToLower(key))
 }
 
-// minPrefix is the length at which a prefix identifies a word.
-const minPrefix = 3
+const (
+	// minPrefix is the length at which a prefix identifies a word.
+	minPrefix = 3
+	// longWord is the length from which two typing errors rarely turn a word into another one.
+	longWord = 9
+)
 
-// Suggest returns the known word that was probably meant: one or two typing errors away, or with
-// key as its prefix. It returns "" if there is none.
-func Suggest(key string, known []string) string {
-	best, least := "", utf8.RuneCountInString(Normalize(key))/3+1
+// Typos returns the known words of which word is an abbreviation, or else a misspelling. The rule is
+// strict, because the input may be a different word altogether: revert doesn't mean report.
+func Typos(word string, known []string) []string {
+	word = Normalize(word)
+	length := utf8.RuneCountInString(word)
+
+	allowed := 1
+	if length >= longWord {
+		allowed = 2
+	}
+
+	var longer, near []string
 	for _, k := range known {
-		if d := distance(Normalize(key), Normalize(k)); d < least {
-			best, least = k, d
+		normalized := Normalize(k)
+		switch {
+		case normalized == word:
+			return []string{k}
+		case length < minPrefix:
+			continue
+		case strings.HasPrefix(normalized, word):
+			longer = append(longer, k)
+		case distance(word, normalized) <= allowed:
+			near = append(near, k)
 		}
 	}
-	if i := slices.IndexFunc(known,
-		func(k string) bool { return strings.HasPrefix(Normalize(k), Normalize(key)) }); best == "" && i >= 0 &&
-		len(key) >= minPrefix {
-		return known[i]
+
+	if len(longer) > 0 {
+		return longer
 	}
-	return best
+	return near
+}
+
+// Suggest returns the closest of Typos; "" if there is none.
+func Suggest(word string, known []string) string {
+	candidates := Typos(word, known)
+	if len(candidates) == 0 {
+		return ""
+	}
+	edits := func(candidate string) int { return distance(Normalize(word), Normalize(candidate)) }
+	return slices.MinFunc(candidates, func(a, b string) int { return edits(a) - edits(b) })
 }
 
 // distance is the number of edits between a and b: characters inserted, deleted, replaced, or

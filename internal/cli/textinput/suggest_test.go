@@ -17,3 +17,14 @@ func TestTypos(t *testing.T) {
 		}
 	}
 }
+
+func TestSuggest_PicksTheClosest(t *testing.T) {
+	known := []string{"max_wal_size", "min_wal_size", "node_name", "nodes", "to"}
+	for word, want := range map[string]string{
+		"mn_wal_size": "min_wal_size", "node": "nodes", "To": "to", "no": "", "size": "",
+	} {
+		if got := Suggest(word, known); got != want {
+			t.Errorf("Suggest(%q) = %q; want %q", word, got, want)
+		}
+	}
+}
