@@ -30,7 +30,7 @@ func TestConfig_ReportsAllErrors(t *testing.T) {
 			"FAIL has an error:\n  postgres.settings: // fix it"},
 		"a misspelt one": {doctortest.Config(dir) + "postgres: {settings: {shared_bufers: 1GB}}\n",
 			"FAIL has no setting shared_bufers: did you mean shared_buffers? // fix it"},
-		"no YAML":            {"\tnode: a", "FAIL line 1, character 1: the line is indented with a tab // fix it"},
+		"no YAML":            {"\tnode: a", "FAIL line 1: invalid YAML // fix it"},
 		"nothing is missing": {doctortest.Config(dir), ""},
 	} {
 		t.Run(name, func(t *testing.T) {

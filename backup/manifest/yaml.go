@@ -3,25 +3,21 @@ package manifest
 import (
 	"strings"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 
 	"kineshim/internal/cli/termsafe"
+	"kineshim/internal/yamltext"
 )
 
 // toYAML returns a document without raw control characters.
 func toYAML(object map[string]any) (string, error) {
-	var b strings.Builder
-	e := yaml.NewEncoder(&b)
-	e.SetIndent(2)
-	if err := e.Encode(withQuotes(object)); err != nil {
-		return "", err
-	}
-	if err := e.Close(); err != nil {
+	text, err := yamltext.Encode(withQuotes(object))
+	if err != nil {
 		return "", err
 	}
 	// The encoder doesn't escape the characters that change the direction of text. Within double
 	// quotes, YAML reads termsafe's escapes as the same characters.
-	return termsafe.Text(b.String()), nil
+	return termsafe.Text(string(text)), nil
 }
 
 // quoted is a string in double quotes.

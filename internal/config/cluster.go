@@ -11,7 +11,7 @@ import (
 
 	"kineshim/internal/cli/textinput"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 )
 
 // AlarmsSection is the only one of ClusterSections that the witness gets.
@@ -42,7 +42,7 @@ func ParseSections(source string, text []byte) (Sections, error) {
 		return Sections{}, read
 	}
 	var top map[string]any
-	if err := yaml.Unmarshal(blankForm.ReplaceAll(textinput.Lenient(text), nil), &top); err != nil {
+	if err := yaml.Unmarshal(textinput.Lenient(text), &top); err != nil {
 		return Sections{}, fmt.Errorf("%s: %w", source, err)
 	}
 	var m fieldErrors

@@ -11,26 +11,30 @@ import (
 
 	"kineshim/internal/cli/textinput"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 )
 
 // The YAML library's errors for valid YAML that doesn't fit the configuration.
 var (
-	unknownForm = regexp.MustCompile(`(?s)^(line \d+): field (.*) not found in type (\S+)$`)
-	twiceForm   = regexp.MustCompile(`(?s)^(line \d+): mapping key (".*") already defined at (line \d+)$`)
-	againForm   = regexp.MustCompile(`(?s)^(line \d+): field .* already set in type \S+$`)
-	typeForm    = regexp.MustCompile("(?s)^(line \\d+): cannot unmarshal !!(\\w+)(?: `(.*)`)? into (.*)$")
+	unknownForm = regexp.MustCompile(`(?s)^field (.*) not found in type (\S+)$`)
+	twiceForm   = regexp.MustCompile(`(?s)^mapping key (".*") already defined at (line \d+)$`)
+	againForm   = regexp.MustCompile(`(?s)^field .* already set in type \S+$`)
+	typeForm    = regexp.MustCompile("(?s)^cannot construct !!(\\w+)(?: `(.*)`)? into (.*)$")
 )
 
 // maxExplained limits the output for a file that is not a configuration at all.
 const maxExplained = 50
 
-// wholeForm matches a whole number.
-var wholeForm = regexp.MustCompile(`^-?\d+$`)
+var (
+	// wholeForm matches a whole number.
+	wholeForm = regexp.MustCompile(`^-?\d+$`)
+	// bracketForm matches an IPv6 address in brackets, which YAML reads as a list.
+	bracketForm = regexp.MustCompile(`\[[0-9a-fA-F:.%]*:[0-9a-fA-F:.%]*\]`)
+)
 
 // explainAll translates the library's errors for operators. root is the type that the file was
 // parsed into.
-func explainAll(text []byte, types *yaml.TypeError, root reflect.Type) error {
+func explainAll(text []byte, types *yaml.LoadErrors, root reflect.Type) error {
 	known := keysOf(root)
 	lines := strings.Split(string(text), "\n")
 	var m fieldErrors
@@ -39,38 +43,33 @@ func explainAll(text []byte, types *yaml.TypeError, root reflect.Type) error {
 			m = append(m, errors.New("  and more"))
 			break
 		}
-		switch {
-		case againForm.MatchString(e): // twiceForm reports the same mistake, with both lines
-		case unknownForm.MatchString(e):
-			f := unknownForm.FindStringSubmatch(e)
-			m = append(m, fmt.Errorf("  %s: %s", f[1], known.unknown(f[2], f[3])))
-		case twiceForm.MatchString(e):
-			f := twiceForm.FindStringSubmatch(e)
-			m = append(m, fmt.Errorf("  %s: %s is already set, in %s: remove one of them", f[1], f[2], f[3]))
-		case typeForm.MatchString(e):
-			f := typeForm.FindStringSubmatch(e)
-			m = append(m, fmt.Errorf("  %s: %s", f[1], wrongType(lineOf(lines, f[1]), f[2], f[3], f[4])))
-		default:
-			m = append(m, fmt.Errorf("  %s", e))
+		if againForm.MatchString(e.Message) { // twiceForm reports the same mistake, with both lines
+			continue
 		}
+
+		problem := e.Message
+		if f := unknownForm.FindStringSubmatch(e.Message); f != nil {
+			problem = known.unknown(f[1], f[2])
+		} else if f := twiceForm.FindStringSubmatch(e.Message); f != nil {
+			problem = fmt.Sprintf("%s is already set, in %s: remove one of them", f[1], f[2])
+		} else if f := typeForm.FindStringSubmatch(e.Message); f != nil {
+			problem = wrongType(lineOf(lines, e.Mark.Line), f[1], f[2], f[3])
+		}
+		m = append(m, fmt.Errorf("  line %d: %s", e.Mark.Line, problem))
 	}
 	return errors.Join(m...)
 }
 
-// lineOf returns the text of the line with a name such as "line 3"; "" if there is none.
-func lineOf(lines []string, name string) string {
-	var n int
-	if _, err := fmt.Sscanf(name, "line %d", &n); err != nil || n < 1 || n > len(lines) {
+// lineOf returns the text of the line with a number; "" if there is none.
+func lineOf(lines []string, number int) string {
+	if number < 1 || number > len(lines) {
 		return ""
 	}
-	return strings.TrimSpace(lines[n-1])
+	return strings.TrimSpace(lines[number-1])
 }
 
 // wrongType explains which value is expected.
 func wrongType(line, is, value, want string) string {
-	if column, what := diagnoseLine(line); what != "" && is == "str" && strings.HasPrefix(want, "config.") {
-		return fmt.Sprintf("character %d: %s", column, what) // YAML took the whole line as a value
-	}
 	prefix := fmt.Sprintf("%s: ", line)
 	switch {
 	case want == "time.Duration" && is == "int":

@@ -1,14 +1,14 @@
 package config
 
 import (
-	"bytes"
-	"errors"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
+
+	"kineshim/internal/yamltext"
 )
 
 // Flags are the command-line flags that override a data node's file. Zero values override nothing.
@@ -111,9 +111,6 @@ func child(n *yaml.Node, name string) *yaml.Node {
 }
 
 func encode(v any) (string, error) {
-	var out bytes.Buffer
-	e := yaml.NewEncoder(&out)
-	e.SetIndent(2)
-	err := errors.Join(e.Encode(v), e.Close())
-	return out.String(), err
+	text, err := yamltext.Encode(v)
+	return string(text), err
 }

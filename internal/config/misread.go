@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"math"
 	"reflect"
 	"regexp"
 	"slices"
@@ -9,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 )
 
 // Misread is the error for a file that is valid, but that is read differently from what it appears
@@ -36,9 +37,14 @@ var (
 )
 
 // valueChecker finds values that are decoded without an error, but not as they were meant.
-type valueChecker struct{ findings []string }
+type valueChecker struct {
+	findings []string
+	// visited counts the nodes, because aliases can repeat them without end.
+	visited int
+}
 
-// findMisreadValues checks a document that was decoded into a t without errors.
+// findMisreadValues checks a document before it is decoded into a t. It truncates fractions where t
+// has an integer, because releases have started with them, and the library refuses them.
 func findMisreadValues(doc *yaml.Node, t reflect.Type) []string {
 	var c valueChecker
 	for _, top := range doc.Content {
@@ -54,6 +60,11 @@ func (c *valueChecker) add(key string, n *yaml.Node, problem string) {
 }
 
 func (c *valueChecker) walk(key string, n *yaml.Node, t reflect.Type) {
+	c.visited++
+	if c.visited > 2*maxNodes {
+		return
+	}
+
 	n = dealias(n)
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()
@@ -74,7 +85,9 @@ func (c *valueChecker) walk(key string, n *yaml.Node, t reflect.Type) {
 	case t == reflect.TypeFor[time.Duration]():
 		c.add(key, n, explainThousands(n.Value))
 	case reflect.Zero(t).CanInt():
-		c.add(key, n, explainInteger(n))
+		written := n.Value
+		truncateFraction(n)
+		c.add(key, n, explainInteger(written, n))
 	case strings.HasPrefix(key, settingsPrefix):
 		c.add(key, n, explainSetting(strings.TrimPrefix(key, settingsPrefix), n.Value))
 	}
@@ -138,21 +151,28 @@ func explainEmpty(key string, n *yaml.Node, t reflect.Type) string {
 	return ""
 }
 
-// explainInteger refuses everything but decimal digits. YAML reads 05432 as octal, and the library
-// truncates 5.000 to 5.
-func explainInteger(n *yaml.Node) string {
+func truncateFraction(n *yaml.Node) {
+	var number float64
+	isFloat := n.ShortTag() == "!!float" && n.Decode(&number) == nil
+	if isFloat && math.Abs(number) < math.MaxInt64 {
+		n.Value = strconv.FormatFloat(math.Trunc(number), 'e', -1, 64)
+	}
+}
+
+// explainInteger refuses everything but decimal digits. YAML reads 05432 as octal, and 5.000 as 5.
+func explainInteger(written string, n *yaml.Node) string {
 	var read int64
-	if decimalForm.MatchString(n.Value) || n.Decode(&read) != nil {
+	if decimalForm.MatchString(written) || n.Decode(&read) != nil {
 		return ""
 	}
 	meant := strconv.FormatInt(read, 10)
 	switch {
-	case octalForm.MatchString(n.Value) && read != 0:
-		meant = strings.TrimLeft(strings.ReplaceAll(n.Value, "_", ""), "+0")
-	case thousandsForm.MatchString(n.Value):
-		meant = strings.ReplaceAll(n.Value, ".", "")
+	case octalForm.MatchString(written) && read != 0:
+		meant = strings.TrimLeft(strings.ReplaceAll(written, "_", ""), "+0")
+	case thousandsForm.MatchString(written):
+		meant = strings.ReplaceAll(written, ".", "")
 	}
-	return fmt.Sprintf("%s is read as %d: write a whole number in plain digits, such as %s", n.Value, read, meant)
+	return fmt.Sprintf("%s is read as %d: write a whole number in plain digits, such as %s", written, read, meant)
 }
 
 // explainThousands refuses a number such as 8.760h.

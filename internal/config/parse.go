@@ -1,23 +1,18 @@
 package config
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"reflect"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf8"
 
 	"kineshim/internal/cli/textinput"
+	"kineshim/internal/yamltext"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 )
-
-// blankForm matches lines that contain only blanks.
-var blankForm = regexp.MustCompile(`(?m)^[ \t]+\r?$`)
 
 // parseTree checks the syntax and the size of a file. It returns the text that it has parsed, in UTF-8.
 func parseTree(path string, b []byte) (text []byte, doc *yaml.Node, err error) {
@@ -25,11 +20,8 @@ func parseTree(path string, b []byte) (text []byte, doc *yaml.Node, err error) {
 		return nil, nil, fmt.Errorf("%s: %w", path, err)
 	}
 	doc = &yaml.Node{}
-	if yaml.Unmarshal(text, doc) != nil { // the library refuses tabs in an otherwise empty line
-		text = blankForm.ReplaceAll(text, nil)
-		if err := yaml.Unmarshal(text, doc); err != nil {
-			return nil, nil, fmt.Errorf("%s: %w", path, explainSyntax(text, err))
-		}
+	if err := yaml.Unmarshal(text, doc); err != nil {
+		return nil, nil, fmt.Errorf("%s: %w", path, explainSyntax(text, err))
 	}
 	if err := checkSize(doc); err != nil {
 		return nil, nil, fmt.Errorf("%s: %w", path, err)
@@ -44,24 +36,25 @@ func decode(path string, b []byte, v any) error {
 	if err != nil {
 		return err
 	}
-	d := yaml.NewDecoder(bytes.NewReader(text))
-	d.KnownFields(true)
-	err = d.Decode(v)
+	if doc.IsZero() {
+		return nil // Validate names what is missing
+	}
+
+	misreadValues := findMisreadValues(doc, reflect.TypeOf(v))
+	err = doc.Load(v, yaml.WithV3Defaults(), yaml.WithKnownFields())
 	findings := findTags(doc)
 	if err != nil && len(findings) > 0 {
 		return fmt.Errorf("%s:\n  %s", path, findings[0])
 	}
-	var types *yaml.TypeError
-	switch {
-	case errors.Is(err, io.EOF):
-		return nil // Validate names what is missing
-	case errors.As(err, &types):
+	if types, ok := errors.AsType[*yaml.LoadErrors](err); ok {
 		return fmt.Errorf("%s:\n%w", path, explainAll(text, types, reflect.TypeOf(v)))
-	case err != nil:
+	}
+	if err != nil {
 		return fmt.Errorf("%s: %w", path, explainSyntax(text, err))
 	}
-	findings = slices.Concat(findings, findLookalikes(doc, text), findMisreadValues(doc, reflect.TypeOf(v)))
-	if err := refuseSecondDocument(d, text); err != nil {
+
+	findings = slices.Concat(findings, findLookalikes(doc, text), misreadValues)
+	if err := refuseSecondDocument(text); err != nil {
 		findings = append(findings, err.Error())
 	}
 	if len(findings) > 0 {
@@ -87,41 +80,41 @@ func validateParsed(path string, read error, validate func() error) error {
 }
 
 // refuseSecondDocument refuses a second YAML document, which would be ignored.
-func refuseSecondDocument(d *yaml.Decoder, text []byte) error {
-	var next yaml.Node
-	switch err := d.Decode(&next); {
-	case errors.Is(err, io.EOF):
-		return nil
-	case err != nil:
-		if n := outdentedLine(text); n > 0 {
-			return fmt.Errorf("line %d: this line is indented less than the first key: "+
-				"give all top-level keys the same indentation", n)
-		}
-		return err
-	case len(next.Content) == 1 && next.Content[0].Tag == "!!null":
+func refuseSecondDocument(text []byte) error {
+	var documents []yaml.Node
+	if err := yaml.Load(text, &documents, yaml.WithV3Defaults(), yaml.WithAllDocuments()); err != nil {
+		return explainSyntax(text, err)
+	}
+	if len(documents) < 2 || isNull(documents[1].Content[0]) {
 		return nil
 	}
 	return fmt.Errorf("line %d: a second configuration begins here, after a line with ---: remove one of them",
-		next.Content[0].Line)
+		documents[1].Content[0].Line)
 }
 
-// outdentedLine returns the number of the first line that is indented less than the first one with
-// content; 0 if there is none.
-func outdentedLine(text []byte) int {
-	first := -1
-	for i, line := range strings.Split(string(text), "\n") {
-		content := strings.TrimLeft(line, " ")
-		if strings.TrimSpace(content) == "" || content[0] == '#' {
-			continue
-		}
-		switch indent := len(line) - len(content); {
-		case first < 0:
-			first = indent
-		case indent < first:
-			return i + 1
-		}
+const syntaxAdvice = `Look there and in the line before: indent with spaces, write ": " after a key, ` +
+	`close quotes and brackets, and quote a value that begins with a symbol, as in "[::1]:8008"`
+
+// explainSyntax turns the library's error for invalid YAML into one for operators.
+func explainSyntax(text []byte, err error) error {
+	syntax, ok := errors.AsType[*yaml.LoadError](err)
+	if !ok {
+		return err
 	}
-	return 0
+	return fmt.Errorf("%s: invalid YAML: %s\n  %s", yamltext.Locate(text, err), syntax.Message, syntaxAdvice)
+}
+
+// findTags finds values that begin with !, such as a Matrix room ID. For YAML, that is the name of
+// a type, and the value is empty.
+func findTags(n *yaml.Node) (found []string) {
+	if strings.HasPrefix(n.Tag, "!") && !strings.HasPrefix(n.Tag, "!!") {
+		found = append(found, fmt.Sprintf("line %d, character %d: a value that begins with ! needs quotes",
+			n.Line, n.Column))
+	}
+	for _, c := range n.Content {
+		found = append(found, findTags(c)...)
+	}
+	return found
 }
 
 // findLookalikes finds characters that are part of a value for YAML, but that people overlook or

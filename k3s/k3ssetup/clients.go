@@ -1,13 +1,13 @@
 package k3ssetup
 
 import (
-	"bytes"
 	"errors"
 	"net"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 
 	"kineshim/internal/config"
+	"kineshim/internal/yamltext"
 	"kineshim/k3s/k3sconfig"
 )
 
@@ -41,11 +41,7 @@ func Kubeconfig(original []byte, url string) ([]byte, error) {
 		return nil, errors.New("its cluster has no server")
 	}
 	server.SetString(url)
-	var b bytes.Buffer
-	e := yaml.NewEncoder(&b)
-	e.SetIndent(2)
-	err := errors.Join(e.Encode(&document), e.Close())
-	return b.Bytes(), err
+	return yamltext.Encode(&document)
 }
 
 // child returns the value of a key, or an empty node.

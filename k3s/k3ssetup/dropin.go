@@ -10,12 +10,11 @@ import (
 	"slices"
 	"strings"
 
-	"go.yaml.in/yaml/v3"
-
 	"kineshim/internal/config"
 	"kineshim/internal/fsutil"
 	"kineshim/internal/netio/subnets"
 	"kineshim/internal/pki/clientcerts"
+	"kineshim/internal/yamltext"
 	"kineshim/k3s/k3sconfig"
 )
 
@@ -134,13 +133,11 @@ const dropInHeader = `# Written by kineshim, and overwritten by "shimctl k3s con
 
 // Render returns the file's content.
 func (d DropIn) Render() []byte {
-	b := bytes.NewBufferString(dropInHeader)
-	e := yaml.NewEncoder(b)
-	e.SetIndent(2)
-	if err := errors.Join(e.Encode(d), e.Close()); err != nil {
+	text, err := yamltext.Encode(d)
+	if err != nil {
 		panic(err) // strings can always be encoded
 	}
-	return b.Bytes()
+	return append([]byte(dropInHeader), text...)
 }
 
 // Write atomically replaces the drop-in of k, unless it is up to date. Only root can read it.

@@ -6,7 +6,9 @@ import (
 	"reflect"
 	"strings"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
+
+	"kineshim/internal/yamltext"
 )
 
 // These errors don't quote the values, which may contain passwords.
@@ -52,11 +54,12 @@ func addValues(content string, add []byte) (string, error) {
 	} else {
 		merge(doc.Content[0], more.Content[0])
 	}
-	e := yaml.NewEncoder(&out)
-	e.SetIndent(2)
-	if err := errors.Join(e.Encode(&doc), e.Close()); err != nil {
+	edited, err := yamltext.Encode(&doc)
+	if err != nil {
 		return "", errComplexValues
 	}
+	out.Write(edited)
+
 	// With anchors and aliases, an edit in one place can change or hide other values.
 	if got, want := flattenAll(out.String()), flattenAll(content, string(add)); !reflect.DeepEqual(got, want) {
 		return "", errComplexValues

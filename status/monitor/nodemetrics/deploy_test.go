@@ -14,7 +14,7 @@ import (
 	"kineshim/internal/health"
 	"kineshim/status/monitor"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 )
 
 const deployDir = "../../../deploy/prometheus/"
