@@ -9,10 +9,8 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
-	"golang.org/x/sys/unix"
 
 	"kineshim/internal/fsutil"
 	"kineshim/k3s/k3sconfig"
@@ -135,19 +133,14 @@ func (h Host) Lock(ctx context.Context, uid string, waiting func()) (*os.File, e
 	if err != nil {
 		return nil, err
 	}
-	for first := true; ; first = false {
-		switch err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); {
-		case err == nil:
-			return f, nil
-		case !errors.Is(err, unix.EWOULDBLOCK):
-			return nil, errors.Join(fmt.Errorf("lock %s: %w", path, err), f.Close())
-		case first:
-			waiting()
-		}
-		select {
-		case <-ctx.Done():
-			return nil, errors.Join(ctx.Err(), f.Close())
-		case <-time.After(200 * time.Millisecond):
-		}
+
+	err = fsutil.TryLock(f)
+	if errors.Is(err, fsutil.ErrLocked) {
+		waiting()
+		err = fsutil.Lock(ctx, f)
 	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("lock %s: %w", path, err), f.Close())
+	}
+	return f, nil
 }

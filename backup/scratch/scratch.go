@@ -69,14 +69,11 @@ func (b *Buffer) flush() (err error) {
 		return fmt.Errorf("only %s are left for temporary files in %s: free some space", bytesize.Format(u.Free), b.Dir)
 	}
 	if b.file == nil {
-		if b.file, err = os.CreateTemp(b.Dir, "kineshim-backup-*"); err == nil {
-			err = os.Remove(b.file.Name())
+		if b.file, err = fsutil.TempFile(b.Dir); err != nil {
+			return fmt.Errorf("create a temporary file: %w", err)
 		}
 	}
-	if err == nil {
-		_, err = b.file.Write(b.pending)
-	}
-	if err != nil {
+	if _, err := b.file.Write(b.pending); err != nil {
 		return fmt.Errorf("write a temporary file: %w", err)
 	}
 	b.written += int64(len(b.pending))

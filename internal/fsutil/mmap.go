@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"syscall"
 )
@@ -15,14 +14,13 @@ var ErrNoMmap = errors.New("its file system doesn't support shared memory mappin
 
 // CheckMmap returns ErrNoMmap if that is known of the directory, or of its nearest parent that exists.
 func CheckMmap(dir string) error {
-	f, err := os.CreateTemp(dir, ".mmap-")
+	f, err := TempFile(dir)
 	if errors.Is(err, fs.ErrNotExist) && filepath.Dir(dir) != dir {
 		return CheckMmap(filepath.Dir(dir))
 	}
 	if err != nil { // whatever writes there next reports it
 		return nil
 	}
-	defer os.Remove(f.Name())
 	defer f.Close()
 	mapped, err := syscall.Mmap(int(f.Fd()), 0, 1, syscall.PROT_READ, syscall.MAP_SHARED)
 	if errors.Is(err, syscall.ENODEV) {

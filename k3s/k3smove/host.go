@@ -20,9 +20,9 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
-	"golang.org/x/sys/unix"
 
 	"kineshim/internal/config"
+	"kineshim/internal/fsutil"
 	"kineshim/k3s/k3sconfig"
 	"kineshim/k3s/k3sdata"
 	"kineshim/k3s/k3ssetup"
@@ -141,9 +141,9 @@ func (h *Host) lock() (unlock func(), err error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := unix.Flock(int(dir.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+	if err := fsutil.TryLock(dir); err != nil {
 		_ = dir.Close() // only read
-		if errors.Is(err, unix.EWOULDBLOCK) {
+		if errors.Is(err, fsutil.ErrLocked) {
 			return nil, refuse("another shimctl k3s command is running on this machine")
 		}
 		return nil, err

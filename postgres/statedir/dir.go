@@ -14,8 +14,6 @@ import (
 	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"kineshim/internal/fsutil"
 	"kineshim/postgres"
 	"kineshim/postgres/osuser"
@@ -147,24 +145,18 @@ func (d *Dir) Claim() error {
 	if err != nil {
 		return err
 	}
-	for try := 0; ; try++ {
-		err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
-		if err == nil {
-			d.lockFile = f
-			return nil
-		}
-		if try == claimTries {
-			f.Close()
-			return fmt.Errorf("%s: %w (%w)", d.Path("lock"), postgres.ErrInUse, err)
-		}
-		time.Sleep(claimPause)
+
+	ctx, cancel := context.WithTimeoutCause(context.Background(), claimTimeout, postgres.ErrInUse)
+	defer cancel()
+	if err := fsutil.Lock(ctx, f); err != nil {
+		f.Close()
+		return fmt.Errorf("%s: %w", d.Path("lock"), err)
 	}
+	d.lockFile = f
+	return nil
 }
 
-const (
-	claimTries = 20
-	claimPause = 10 * time.Millisecond
-)
+const claimTimeout = 200 * time.Millisecond
 
 // Unclaim lets another process or Dir claim the data directory.
 func (d *Dir) Unclaim() error {

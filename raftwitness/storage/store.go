@@ -2,6 +2,7 @@ package storage
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -28,7 +29,7 @@ var (
 )
 
 // Open waits lockTimeout for another process to release the file.
-const lockTimeout, lockPoll = time.Second, 50 * time.Millisecond
+const lockTimeout = time.Second
 
 // Store is hashicorp/raft-boltdb, which holds a voter's Raft log, term and vote. The wrapper
 // measures the disk (health.go) and detects damage (verifier.go).
@@ -74,7 +75,11 @@ func (s *Store) open(f *os.File) (err error) {
 	if s.file, err = f.Stat(); err != nil {
 		return err
 	}
-	if err := lock(f); err != nil { // before bbolt does, since the file must not change while it is verified
+
+	// Lock before bbolt does, since the file must not change while it is verified.
+	ctx, cancel := context.WithTimeoutCause(context.Background(), lockTimeout, ErrLocked)
+	defer cancel()
+	if err := fsutil.Lock(ctx, f); err != nil {
 		return err
 	}
 	if err := s.verifier.load(); err != nil {
@@ -93,15 +98,6 @@ func (s *Store) open(f *os.File) (err error) {
 		}
 		return err
 	})
-}
-
-func lock(f *os.File) error {
-	for began := time.Now(); time.Since(began) < lockTimeout; time.Sleep(lockPoll) {
-		if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); !errors.Is(err, unix.EWOULDBLOCK) {
-			return err
-		}
-	}
-	return ErrLocked
 }
 
 // Close closes the file.

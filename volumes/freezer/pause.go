@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"kineshim/internal/fsutil"
 )
 
 const (
@@ -99,18 +101,20 @@ func Pause(ctx context.Context, cgroups []Cgroup, journal string, limit time.Dur
 
 // lock makes the backups of one pod's volumes take turns. Find's order prevents a deadlock.
 func lock(ctx context.Context, dir *os.File) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	if err := fsutil.TryLock(dir); !errors.Is(err, fsutil.ErrLocked) {
+		return err
+	}
+
 	ctx, cancel := context.WithTimeoutCause(ctx, lockTimeout, errors.New("another backup of this pod hangs; stop it"))
 	defer cancel()
-	for waited := false; ctx.Err() == nil; waited = true {
-		err := syscall.Flock(int(dir.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
-		if waited {
-			time.Sleep(Gap)
-		}
-		if err != syscall.EWOULDBLOCK {
-			return err
-		}
+	if err := fsutil.Lock(ctx, dir); err != nil {
+		return err
 	}
-	return context.Cause(ctx)
+	time.Sleep(Gap) // the other backup's pause has just ended
+	return nil
 }
 
 // startTimer returns when the timer starts to freeze. stop kills it, and returns its error output.

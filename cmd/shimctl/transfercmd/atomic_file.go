@@ -8,8 +8,6 @@ import (
 	"os"
 	"path/filepath"
 
-	"golang.org/x/sys/unix"
-
 	"kineshim/internal/fsutil"
 )
 
@@ -79,8 +77,8 @@ func removeLeftover(part string) error {
 
 // lockPart locks the file, and checks that it still has its name.
 func lockPart(f *os.File, part string) error {
-	err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
-	if errors.Is(err, unix.EWOULDBLOCK) {
+	err := fsutil.TryLock(f)
+	if errors.Is(err, fsutil.ErrLocked) {
 		return fmt.Errorf("%s: another snapshot save is writing it", part)
 	}
 	if err != nil {

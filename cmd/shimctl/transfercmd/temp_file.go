@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"os"
 	"syscall"
+
+	"kineshim/internal/fsutil"
 )
 
 // copyDir holds temporary copies of all data. Unlike /tmp, it is reliably on disk.
@@ -26,15 +28,11 @@ func explainFullDisk(err error) error {
 	return err
 }
 
-// unnamedFile creates the file for a copy, which contains every Secret. It is unlinked, so it
-// disappears however shimctl exits.
+// unnamedFile creates the file for a copy, which contains every Secret.
 func unnamedFile() (*os.File, error) {
-	f, err := os.CreateTemp(copyDir(), "shimctl-import-*")
+	f, err := fsutil.TempFile(copyDir())
 	if err != nil {
 		return nil, explainNoCopy(err)
-	}
-	if err := os.Remove(f.Name()); err != nil {
-		return nil, errors.Join(err, f.Close())
 	}
 	return f, nil
 }

@@ -51,13 +51,12 @@ func (e tooLargeError) Error() string {
 // newSpool stores a stream in a file. It reads to the end and accepts only a complete snapshot, whose
 // keys take at most maxBytes in memory.
 func newSpool(ctx context.Context, r io.Reader, dir string, maxBytes int64) (*spool, error) {
-	file, err := os.CreateTemp(dir, "kineshim-restore-*")
+	file, err := fsutil.TempFile(dir)
 	if err != nil {
 		return nil, fmt.Errorf("store the snapshot: %w", err)
 	}
 	s := &spool{file: file, ttls: map[int64]int64{}}
-	err = errors.Join(os.Remove(file.Name()), s.fill(ctx, r, maxBytes))
-	if err != nil {
+	if err := s.fill(ctx, r, maxBytes); err != nil {
 		s.close()
 		return nil, err
 	}

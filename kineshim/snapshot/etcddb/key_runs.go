@@ -11,6 +11,8 @@ import (
 	"os"
 	"slices"
 	"strings"
+
+	"kineshim/internal/fsutil"
 )
 
 const (
@@ -75,7 +77,7 @@ func (k *keyRuns) tidy() {
 // spill writes the recent keys to the file as a run.
 func (k *keyRuns) spill() error {
 	if k.file == nil {
-		f, err := temporary()
+		f, err := fsutil.TempFile("")
 		if err != nil {
 			return err
 		}
@@ -110,18 +112,6 @@ func (k *keyRuns) spill() error {
 
 func sortError(err error) error {
 	return fmt.Errorf("sort the keys in a temporary file: %w; set TMPDIR to a directory with more free space", err)
-}
-
-// temporary returns a file that is deleted when it is closed.
-func temporary() (*os.File, error) {
-	f, err := os.CreateTemp("", "kineshim-etcd-*")
-	if err != nil {
-		return nil, err
-	}
-	if err := os.Remove(f.Name()); err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	return f, nil
 }
 
 func (k *keyRuns) close() error {

@@ -83,7 +83,7 @@ func (x *extractor) spool(from io.Reader) (_ *os.File, size int64, err error) {
 			return nil, 0, noSpace(err)
 		}
 	}
-	f, err := os.CreateTemp(x.Dir, "shimctl-unpack-*")
+	f, err := fsutil.TempFile(x.Dir)
 	if err != nil {
 		return nil, 0, noSpace(err)
 	}
@@ -92,9 +92,6 @@ func (x *extractor) spool(from io.Reader) (_ *os.File, size int64, err error) {
 			err = errors.Join(err, f.Close())
 		}
 	}()
-	if err := os.Remove(f.Name()); err != nil {
-		return nil, 0, noSpace(err)
-	}
 	from = x.count(from, &x.written)
 	for buf := make([]byte, 256<<10); ; {
 		n, readErr := from.Read(buf)
