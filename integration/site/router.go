@@ -20,9 +20,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/google/renameio/v2"
-
 	"kineshim/integration/lab/testnet"
+	"kineshim/internal/fsutil"
 )
 
 // The router forwards nothing. It serves these web sites, which are all that hosts can reach.
@@ -97,7 +96,7 @@ func download(from, to string) error {
 	if err := errors.Join(err, os.MkdirAll(filepath.Dir(to), 0o755)); err != nil {
 		return err
 	}
-	return renameio.WriteFile(to, content, 0o644)
+	return fsutil.Replace(to, content, 0o644, -1, -1, false)
 }
 
 func selfSigned(names []string) (tls.Certificate, error) {

@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/google/renameio/v2"
+	"kineshim/internal/fsutil"
 )
 
 const (
@@ -56,5 +56,5 @@ func (all attempts) record(path, name string, delay time.Duration, reason string
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
-	return renameio.WriteFile(path, encoded, 0o600)
+	return fsutil.Replace(path, encoded, 0o600, -1, -1, true)
 }

@@ -10,8 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/google/renameio/v2"
-
+	"kineshim/internal/fsutil"
 	"kineshim/testkit/testenv"
 )
 
@@ -61,7 +60,7 @@ func (l *layout) save(dir string) error {
 	if err != nil {
 		return err
 	}
-	return renameio.WriteFile(filepath.Join(dir, layoutFile), append(b, '\n'), 0o644)
+	return fsutil.Replace(filepath.Join(dir, layoutFile), append(b, '\n'), 0o644, -1, -1, true)
 }
 
 // choosePorts reserves ports for all members.
