@@ -10,6 +10,8 @@ import (
 	"fmt"
 	"io"
 	"strings"
+
+	"github.com/jackc/pgx/v5/pgproto3"
 )
 
 // Codes of the untyped packets that start a connection. All other codes are protocol versions.
@@ -68,17 +70,9 @@ func Parameters(packet []byte) (map[string]string, error) {
 
 // Fatal returns an ErrorResponse that ends a connection. The hint may be empty.
 func Fatal(sqlState, message, hint string) []byte {
-	var b []byte
-	field := func(kind byte, v string) {
-		if v != "" {
-			b = append(append(append(b, kind), strings.ReplaceAll(v, "\x00", "?")...), 0)
-		}
-	}
-	field('S', "FATAL")
-	field('V', "FATAL")
-	field('C', sqlState)
-	field('M', message)
-	field('H', hint)
-	b = append(b, 0)
-	return append(binary.BigEndian.AppendUint32([]byte{'E'}, uint32(4+len(b))), b...)
+	withoutNUL := strings.NewReplacer("\x00", "?").Replace // it would end the field
+	response := pgproto3.ErrorResponse{Severity: "FATAL", SeverityUnlocalized: "FATAL",
+		Code: withoutNUL(sqlState), Message: withoutNUL(message), Hint: withoutNUL(hint)}
+	packet, _ := response.Encode(nil) // fails only above 1 GiB
+	return packet
 }
