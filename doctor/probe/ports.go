@@ -5,11 +5,9 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"os"
-	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
+
+	"github.com/prometheus/procfs"
 
 	"kineshim/vip"
 )
@@ -44,48 +42,45 @@ func (LocalPorts) TryListen(address string, anywhere bool) error {
 }
 
 // listenState is TCP_LISTEN in /proc/net/tcp.
-const listenState = "0A"
+const listenState = 0x0A
 
 // Holders finds the listeners in /proc/net/tcp, and then their processes, for which it needs root.
 func (LocalPorts) Holders() map[int][]string {
-	ports := map[string]int{}
-	for _, path := range []string{"/proc/net/tcp", "/proc/net/tcp6"} {
-		if table, err := os.ReadFile(path); err == nil { // IPv6 may be disabled
-			addListeners(ports, string(table))
-		}
+	proc, err := procfs.NewDefaultFS()
+	if err != nil {
+		return nil
 	}
+	ipv4, _ := proc.NetTCP()
+	ipv6, _ := proc.NetTCP6() // IPv6 may be disabled
+	ports := listeningPorts(slices.Concat(ipv4, ipv6))
+
 	all := map[int][]string{}
-	links, _ := filepath.Glob("/proc/[0-9]*/fd/*") // the pattern is valid
-	for _, link := range links {
-		socket, err := os.Readlink(link)
-		port, listens := ports[socket]
-		if err != nil || !listens {
-			continue
-		}
-		dir := filepath.Dir(filepath.Dir(link))
-		name, err := os.ReadFile(filepath.Join(dir, "comm"))
+	processes, _ := proc.AllProcs()
+	for _, process := range processes {
+		name, err := process.Comm()
 		if err != nil { // it has exited
 			continue
 		}
-		delete(ports, socket) // its children may have it too
-		who := fmt.Sprintf("%s[%s]", strings.TrimSpace(string(name)), filepath.Base(dir))
-		if !slices.Contains(all[port], who) {
-			all[port] = append(all[port], who)
+		who := fmt.Sprintf("%s[%d]", name, process.PID)
+
+		files, _ := process.FileDescriptorTargets() // it may belong to another user
+		for _, file := range files {
+			if port, listens := ports[file]; listens && !slices.Contains(all[port], who) {
+				all[port] = append(all[port], who)
+			}
+			delete(ports, file) // its children may have it too
 		}
 	}
 	return all
 }
 
-// addListeners adds the listeners' ports from a kernel table (proc_net_tcp.txt), by their names in /proc/PID/fd.
-func addListeners(ports map[string]int, table string) {
-	for line := range strings.Lines(table) {
-		f := strings.Fields(line)
-		if len(f) <= 9 || f[3] != listenState {
-			continue
-		}
-		_, hex, _ := strings.Cut(f[1], ":")
-		if port, err := strconv.ParseUint(hex, 16, 16); err == nil {
-			ports["socket:["+f[9]+"]"] = int(port)
+// listeningPorts returns the listeners' ports, by their names in /proc/PID/fd.
+func listeningPorts(sockets procfs.NetTCP) map[string]int {
+	ports := map[string]int{}
+	for _, socket := range sockets {
+		if socket.St == listenState {
+			ports[fmt.Sprintf("socket:[%d]", socket.Inode)] = int(socket.LocalPort)
 		}
 	}
+	return ports
 }

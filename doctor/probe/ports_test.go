@@ -8,6 +8,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/prometheus/procfs"
 )
 
 func TestHolders_FindsProcess(t *testing.T) {
@@ -44,11 +46,11 @@ func TestHolders_FindsProcess(t *testing.T) {
 }
 
 func TestHolders_OnlyListeners(t *testing.T) {
-	const table = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode\n" +
-		"   0: 0100007F:094B 0100007F:C000 01 00000000:00000000 00:00000000 00000000     0        0 11 1\n" +
-		"   1: 0100007F:094B 00000000:0000 0A 00000000:00000000 00:00000000 00000000     0        0 22 1\n"
-	got := map[string]int{}
-	addListeners(got, table)
+	const established = 0x01
+	got := listeningPorts(procfs.NetTCP{
+		{LocalPort: 2379, St: established, Inode: 11},
+		{LocalPort: 2379, St: listenState, Inode: 22},
+	})
 	if len(got) != 1 || got["socket:[22]"] != 2379 {
 		t.Errorf("%v, want only the listener", got)
 	}

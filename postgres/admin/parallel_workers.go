@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"syscall"
 
+	"github.com/prometheus/procfs"
+
 	"kineshim/postgres/postmaster"
 )
 
@@ -26,11 +28,9 @@ func TerminateWorkers(sessions []int) error {
 		}
 	}
 
-	entries, err := os.ReadDir("/proc")
-	for _, entry := range entries {
-		if pid, notProcess := strconv.Atoi(entry.Name()); notProcess == nil {
-			err = errors.Join(err, terminateIfWorker(pid, postmasters))
-		}
+	processes, err := procfs.AllProcs()
+	for _, process := range processes {
+		err = errors.Join(err, terminateIfWorker(process.PID, postmasters))
 	}
 	return err
 }
@@ -63,11 +63,10 @@ func terminateIfWorker(pid int, postmasters map[int]int) error {
 // sessionOf returns the leader of a parallel worker, and any other process itself. The title names
 // the leader even if update_process_title is off.
 func sessionOf(pid int) int {
-	title, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)) // it may have exited
-	match := workerTitle.FindSubmatch(title)
+	match := workerTitle.FindStringSubmatch(postmaster.TitleOf(pid))
 	if match == nil {
 		return pid
 	}
-	leader, _ := strconv.Atoi(string(match[1])) // it has only digits
+	leader, _ := strconv.Atoi(match[1]) // it has only digits
 	return leader
 }

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/prometheus/procfs"
+
 	"kineshim/postgres"
 	"kineshim/testkit/testenv"
 )
@@ -35,7 +37,9 @@ func TestProcesses_IgnoreOtherMountNamespaces(t *testing.T) {
 		if line, _ := bufio.NewReader(out).ReadString('\n'); line != "here\n" {
 			testenv.Lacks(t, "mount namespaces (%s)", name)
 		}
-		if got := s.usesDataDir(cmd.Process.Pid, "postgres", nil); got != c.ours {
+		process, err := procfs.NewProc(cmd.Process.Pid)
+		check(t, name, err)
+		if got := s.usesDataDir(process, "postgres", nil); got != c.ours {
 			t.Errorf("%s: ours %v", name, got)
 		}
 	}

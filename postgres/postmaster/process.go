@@ -1,7 +1,6 @@
 package postmaster
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -9,10 +8,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/prometheus/procfs"
 
 	"kineshim/postgres"
 	"kineshim/postgres/statedir"
@@ -40,25 +40,19 @@ func (s *Supervisor) Processes() ([]Process, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	entries, err := os.ReadDir("/proc")
+	all, err := procfs.AllProcs()
 	if err != nil {
 		return nil, err
 	}
 	var found []Process
-	for _, e := range entries {
-		pid, err := strconv.Atoi(e.Name())
-		if err != nil {
-			continue
-		}
-		// Any of these fails for a process that has exited or belongs to another user, and that
-		// isn't ours.
-		exe, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid))
-		if err != nil {
+	for _, p := range all {
+		exe, err := p.Executable()
+		if err != nil { // it belongs to another user, so it isn't ours
 			continue
 		}
 		program := strings.TrimSuffix(filepath.Base(exe), " (deleted)")
-		if s.usesDataDir(pid, program, dataDir) {
-			found = append(found, Process{pid, ParentOf(pid), program})
+		if s.usesDataDir(p, program, dataDir) {
+			found = append(found, Process{p.PID, ParentOf(p.PID), program})
 		}
 	}
 	pids := make(map[int]bool, len(found))
@@ -78,31 +72,22 @@ func (s *Supervisor) Processes() ([]Process, error) {
 	return found, nil
 }
 
-func (s *Supervisor) usesDataDir(pid int, program string, dataDir os.FileInfo) bool {
+func (s *Supervisor) usesDataDir(p procfs.Proc, program string, dataDir os.FileInfo) bool {
+	current, next, old := s.cfg.DataDir, s.cfg.DataDir+statedir.NewSuffix, s.cfg.DataDir+statedir.OldSuffix
+
 	switch program {
 	case "postgres":
-		cwd := fmt.Sprintf("/proc/%d/cwd", pid)
-		if fi, err := os.Stat(cwd); err == nil && dataDir != nil && os.SameFile(fi, dataDir) {
+		fi, err := os.Stat(fmt.Sprintf("/proc/%d/cwd", p.PID))
+		if err == nil && dataDir != nil && os.SameFile(fi, dataDir) {
 			return true
 		}
-		link, err := os.Readlink(cwd)
-		if err != nil {
-			return false
-		}
-		link = strings.TrimSuffix(link, " (deleted)")
-		return (link == s.cfg.DataDir || link == s.cfg.DataDir+statedir.NewSuffix ||
-			link == s.cfg.DataDir+statedir.OldSuffix) &&
-			s.sharesDataDir(pid)
+		cwd, _ := p.Cwd() // it may have exited
+		cwd = strings.TrimSuffix(cwd, " (deleted)")
+		return (cwd == current || cwd == next || cwd == old) && s.sharesDataDir(p.PID)
 	case "initdb", "pg_basebackup", "pg_rewind":
-		cmdline, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
-		if err != nil {
-			return false
-		}
-		for arg := range bytes.SplitSeq(cmdline, []byte{0}) {
-			if a := string(arg); a == s.cfg.DataDir || a == s.cfg.DataDir+statedir.NewSuffix {
-				return s.sharesDataDir(pid)
-			}
-		}
+		args, _ := p.CmdLine() // it may have exited
+		namesDataDir := slices.Contains(args, current) || slices.Contains(args, next)
+		return namesDataDir && s.sharesDataDir(p.PID)
 	}
 	return false
 }
@@ -120,20 +105,28 @@ func (s *Supervisor) sharesDataDir(pid int) bool {
 
 // ParentOf returns the parent's process ID; 0 if the process has exited.
 func ParentOf(pid int) int {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
+	stat := statOf(pid)
+	if stat.State == "Z" {
 		return 0
 	}
-	// The command's name, in parentheses, may contain anything.
-	fields := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
-	if len(fields) < 2 || fields[0] == "Z" {
-		return 0
+	return stat.PPID
+}
+
+// statOf returns the zero value if the process has exited.
+func statOf(pid int) (stat procfs.ProcStat) {
+	if p, err := procfs.NewProc(pid); err == nil {
+		stat, _ = p.Stat()
 	}
-	ppid, err := strconv.Atoi(fields[1])
-	if err != nil {
-		return 0
+	return stat
+}
+
+// TitleOf returns what ps shows for a process; "" if it has exited.
+func TitleOf(pid int) string {
+	var args []string
+	if p, err := procfs.NewProc(pid); err == nil {
+		args, _ = p.CmdLine()
 	}
-	return ppid
+	return strings.TrimRight(strings.Join(args, " "), " ")
 }
 
 // KillAll kills every process of this data directory and waits until none is left. It scans

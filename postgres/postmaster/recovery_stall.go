@@ -1,10 +1,7 @@
 package postmaster
 
 import (
-	"bytes"
 	"fmt"
-	"os"
-	"strconv"
 	"strings"
 	"time"
 
@@ -71,9 +68,8 @@ func (s *Supervisor) Startup(c *Child) startupProcess {
 		return startupProcess{}
 	}
 
-	found := startupProcess{Activity: activity}
-	found.sleeping, found.ticks = asleep(pid)
-	return found
+	stat := statOf(pid)
+	return startupProcess{Activity: activity, sleeping: stat.State == "S", ticks: uint64(stat.UTime + stat.STime)}
 }
 
 // findByTitle returns the postmaster's child whose title contains the text, and what follows that
@@ -88,30 +84,9 @@ func (s *Supervisor) findByTitle(c *Child, text string) (pid int, rest string) {
 		if p.PPID != c.PID {
 			continue
 		}
-		title, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", p.PID))
-		if err != nil {
-			continue
-		}
-		if _, rest, ok := strings.Cut(string(bytes.TrimRight(title, " \x00")), text); ok {
+		if _, rest, ok := strings.Cut(TitleOf(p.PID), text); ok {
 			return p.PID, rest
 		}
 	}
 	return 0, ""
-}
-
-// asleep reports whether a process is in an interruptible sleep, which doesn't include waiting for
-// a disk, and how much CPU time it has used.
-func asleep(pid int) (sleeps bool, ticks uint64) {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
-		return false, 0
-	}
-	// The fields start with the state, field 3 in proc(5). User and system time are 14 and 15.
-	fields := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
-	if len(fields) < 13 {
-		return false, 0
-	}
-	user, _ := strconv.ParseUint(fields[11], 10, 64)
-	system, _ := strconv.ParseUint(fields[12], 10, 64)
-	return fields[0] == "S", user + system
 }

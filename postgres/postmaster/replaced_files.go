@@ -1,11 +1,11 @@
 package postmaster
 
 import (
-	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/prometheus/procfs"
 )
 
 // ReplacedFiles returns the names of the programs and libraries that PostgreSQL still runs, although
@@ -38,21 +38,20 @@ func (s *Supervisor) ReplacedFiles() ([]string, error) {
 }
 
 func replacedFilesOf(pid int) ([]string, error) {
-	maps, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid))
-	return deletedCode(string(maps)), err
+	process, err := procfs.NewProc(pid)
+	if err != nil {
+		return nil, err
+	}
+	mappings, err := process.ProcMaps()
+	return deletedCode(mappings), err
 }
 
-// deletedCode returns the deleted files with code in /proc/PID/maps, whose columns are address, mode,
-// offset, device, inode and path. The kernel also marks shared memory and memfds as deleted.
-func deletedCode(maps string) (names []string) {
-	for line := range strings.Lines(maps) {
-		line, deleted := strings.CutSuffix(line, " (deleted)\n")
-		if !deleted {
-			continue
-		}
-
-		columns, path, _ := strings.Cut(line, "/")
-		if strings.Contains(columns, " r-xp ") && !strings.HasPrefix(path, "memfd:") {
+// deletedCode returns the deleted files with code. The kernel also marks shared memory and memfds as deleted.
+func deletedCode(mappings []*procfs.ProcMap) (names []string) {
+	code := procfs.ProcMapPermissions{Read: true, Execute: true, Private: true}
+	for _, m := range mappings {
+		path, deleted := strings.CutSuffix(m.Pathname, " (deleted)")
+		if deleted && *m.Perms == code && !strings.HasPrefix(path, "/memfd:") {
 			names = append(names, filepath.Base(path))
 		}
 	}

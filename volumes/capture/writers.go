@@ -40,6 +40,8 @@ func findWriters(cgroups []freezer.Cgroup) (writers, error) {
 	return w, nil
 }
 
+// addMapped doesn't use procfs.ProcMaps, which ignores read errors, so that a writer could be missed. In
+// a 32-bit program, that also fails on 64-bit addresses and inodes.
 func (w writers) addMapped(process string) error {
 	maps, err := os.ReadFile(process + "/maps")
 	for line := range strings.Lines(string(maps)) {
