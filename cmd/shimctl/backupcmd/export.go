@@ -56,14 +56,14 @@ func exportDump(ctx context.Context, a *command.App, s backupSource, database, p
 	if err != nil {
 		return err
 	}
-	err = transfercmd.WriteWhole(ctx, path, func(f *os.File, _ string) (*os.File, error) {
+	err = transfercmd.WriteWhole(ctx, path, func(f *os.File) error {
 		dump, err := openDump(ctx, a, b, e, "downloading")
 		if err != nil {
-			return f, err
+			return err
 		}
 		defer dump.close()
 		_, err = io.Copy(f, dump)
-		return f, cmp.Or(err, f.Sync())
+		return cmp.Or(err, f.Sync())
 	})
 	if err == nil {
 		fmt.Fprintf(a.Stdout, "Saved the dump of %s from %s to %s.\n", database, catalog.Format(e.Time), path)

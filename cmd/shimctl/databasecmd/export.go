@@ -54,15 +54,15 @@ func (s session) export(ctx context.Context, name, path string) error {
 		return err
 	}
 
-	err = transfercmd.WriteWhole(ctx, path, func(f *os.File, _ string) (*os.File, error) {
+	err = transfercmd.WriteWhole(ctx, path, func(f *os.File) error {
 		if len(login.Password) > 0 { // otherwise pg_dump prompts for it
 			defer s.NewProgress("dumping " + name).Elapsed()()
 		}
 		dump.Stdout, dump.Stderr = f, s.Stderr
 		if err := dump.Run(); err != nil {
-			return f, fmt.Errorf("pg_dump: %w", err)
+			return fmt.Errorf("pg_dump: %w", err)
 		}
-		return f, f.Sync()
+		return f.Sync()
 	})
 	if err != nil {
 		return err

@@ -12,15 +12,16 @@ import (
 )
 
 // WriteWhole atomically replaces the file at path with what write has written and synced. write
-// receives a new, locked file named part, and returns that file or its replacement.
-func WriteWhole(ctx context.Context, path string, write func(f *os.File, part string) (*os.File, error)) error {
+// receives a new, locked file.
+func WriteWhole(ctx context.Context, path string, write func(*os.File) error) error {
 	part := path + ".part"
 	f, err := openPart(part)
 	if err != nil {
 		return fmt.Errorf("nothing was saved: %w", err)
 	}
-	f, err = write(f, part)
-	defer func() { _ = f.Close() }() // it is synced already; closing it releases the lock
+	defer f.Close() // it is synced already; closing it releases the lock
+
+	err = write(f)
 	if err == nil {
 		err = fsutil.Rename(part, filepath.Base(path))
 	}

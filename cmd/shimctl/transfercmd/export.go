@@ -66,7 +66,7 @@ For the k3s on this server, shimctl k3s leave performs all steps. See docs/start
 		},
 		RunE: command.Run(func(ctx context.Context, args []string) error {
 			if format == ToEtcd {
-				return saveSnapshot(ctx, a, args[0], false)
+				return saveSnapshot(ctx, a, args[0])
 			}
 			return exportSQLite(ctx, a, args[0])
 		}),
@@ -94,9 +94,9 @@ func exportSQLite(ctx context.Context, a *command.App, path string) error {
 	defer n.Close()
 	began := time.Now()
 	var content *snapshot.Content
-	err = WriteWhole(ctx, path, func(f *os.File, _ string) (_ *os.File, err error) {
+	err = WriteWhole(ctx, path, func(f *os.File) (err error) {
 		content, err = writeSQLite(ctx, a, n, f)
-		return f, err
+		return err
 	})
 	if err != nil {
 		return err

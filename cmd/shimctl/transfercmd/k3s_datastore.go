@@ -108,7 +108,7 @@ func (d *moveDatastore) Import(ctx context.Context, name string) error {
 }
 
 func (d *moveDatastore) Save(ctx context.Context, path string) error {
-	return saveSnapshot(ctx, d.app, path, false)
+	return saveSnapshot(ctx, d.app, path)
 }
 
 func (d *moveDatastore) Export(ctx context.Context, path string) error {

@@ -3,7 +3,6 @@
 package transfercmd
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -24,7 +23,6 @@ import (
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/cmd/shimctl/internal/render"
 	"kineshim/internal/bytesize"
-	"kineshim/internal/fsutil"
 	"kineshim/kineshim/snapshot"
 )
 
@@ -52,15 +50,8 @@ file, and etcdutl can restore it into etcd.`,
 	return cmd
 }
 
-// formatEtcd and formatFirst are the values of save's flag --format.
-const (
-	formatEtcd  = "etcd"
-	formatFirst = "kineshim"
-)
-
 func newSnapshotSave(a *command.App) *cobra.Command {
-	format := formatEtcd
-	cmd := &cobra.Command{
+	return &cobra.Command{
 		Use:   "save FILE",
 		Short: "save all keys and leases to FILE",
 		Long: `save writes a snapshot of all keys and leases to FILE while the datastore stays available. It works
@@ -70,32 +61,22 @@ It writes FILE.part, reads it back to verify it, and only then renames it to FIL
 fails, an existing FILE is unchanged. If FILE is -, the snapshot is verified in a temporary file and
 then written to standard output; messages go to standard error.
 
-Version 0.1.0 can't restore FILE. Before downgrading to it, save with
---format ` + formatFirst + `.
-
 Store the file on another machine, and protect it like the cluster itself: it contains every Secret.`,
 		Example: `  shimctl snapshot save /backup/today.snap
   shimctl snapshot save - | zstd | ssh backup 'cat > today.snap.zst'`,
-		Args: func(cmd *cobra.Command, args []string) error {
-			if format != formatEtcd && format != formatFirst {
-				return fmt.Errorf("--format must be %s or %s, not %q", formatEtcd, formatFirst, format)
-			}
-			return command.OneFile(cmd, args)
-		},
+		Args: command.OneFile,
 		RunE: command.Run(func(ctx context.Context, args []string) error {
-			return saveSnapshot(ctx, a, args[0], format == formatFirst)
+			return saveSnapshot(ctx, a, args[0])
 		}),
 	}
-	cmd.Flags().StringVar(&format, "format", format, formatFirst+": the format of 0.1.0, without users and roles")
-	return cmd
 }
 
-func saveSnapshot(ctx context.Context, a *command.App, path string, forFirst bool) error {
+func saveSnapshot(ctx context.Context, a *command.App, path string) error {
 	if err := a.RequireLocal("a snapshot contains all of the cluster's data"); err != nil {
 		return err
 	}
 	if path == "-" || path == "/dev/stdout" {
-		return saveToStdout(ctx, a, forFirst)
+		return saveToStdout(ctx, a)
 	}
 	if fi, err := os.Stat(path); err == nil && !fi.Mode().IsRegular() { // it would be replaced
 		return exitcode.Errorf(exitcode.Usage, "%s is not a regular file: choose another file", path)
@@ -109,17 +90,9 @@ func saveSnapshot(ctx context.Context, a *command.App, path string, forFirst boo
 	began := time.Now()
 	var header snapshot.Header
 	var size int64
-	err = WriteWhole(ctx, path, func(f *os.File, part string) (_ *os.File, err error) {
+	err = WriteWhole(ctx, path, func(f *os.File) (err error) {
 		header, size, err = fetchSnapshot(ctx, a, n, f)
-		if err == nil && forFirst {
-			f, header, size, err = convertPart(ctx, f, func() (*os.File, error) {
-				if err := fsutil.Remove(part); err != nil {
-					return nil, err
-				}
-				return openPart(part)
-			})
-		}
-		return f, err
+		return err
 	})
 	if err != nil {
 		return err
@@ -155,32 +128,6 @@ func verifyPart(f *os.File) (h snapshot.Header, size int64, err error) {
 		err = fmt.Errorf("%w: its checksum is missing", snapshot.ErrTruncated)
 	}
 	return found.header, found.size, errors.Join(err, found.close())
-}
-
-// convertPart replaces a file in etcd's format with one in the first release's format, and returns
-// the new file.
-func convertPart(ctx context.Context, from *os.File, create func() (*os.File, error)) (
-	to *os.File, h snapshot.Header, size int64, err error) {
-	found, err := readSnapshot(from)
-	if err != nil {
-		return from, h, 0, err
-	}
-	if found.etcd == nil { // an older primary already sent that format
-		return from, found.header, found.size, nil
-	}
-	defer func() { _ = found.close() }() // read-only
-	found.etcd.Header.Access = nil
-	to, err = create()
-	if err != nil {
-		return from, h, 0, err
-	}
-	defer from.Close() // read-only
-	w := bufio.NewWriterSize(to, restoreChunk)
-	if err := errors.Join(found.write(ctx, w), w.Flush(), to.Sync()); err != nil {
-		return to, h, 0, err
-	}
-	h, size, err = verifyPart(to)
-	return to, h, size, err
 }
 
 // receiveSnapshot requests a snapshot through the etcd API, which the control socket also serves,

@@ -68,25 +68,6 @@ func TestSave_FailsWithoutChecksum(t *testing.T) {
 	}
 }
 
-func TestSave_FirstReleaseFormat(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "today.snap")
-	s := ServeSaver(t, &Saver{Parts: [][]byte{EtcdSnapshotOf(t)}})
-	shimctl.Invoke(t, []string{s}, "", "snapshot", "save", path, "--format", "kineshim").Expect(t, exitcode.OK,
-		"2 keys and 1 leases at revision 5")
-	b, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if h, err := snapshot.Verify(bytes.NewReader(b)); err != nil || h.Keys != 2 || h.Access != nil || b[19] != 1 {
-		t.Errorf("%+v, version %d, %v", h, b[19], err)
-	}
-	if all, err := os.ReadDir(filepath.Dir(path)); err != nil || len(all) != 1 {
-		t.Errorf("%v, %v", all, err)
-	}
-	shimctl.Invoke(t, []string{s}, "", "snapshot", "save", path, "--format", "zip").Expect(t, exitcode.Usage,
-		"stderr: --format must be etcd or kineshim")
-}
-
 func TestRestore_ConvertsEtcdFormat(t *testing.T) {
 	c := &restoreControl{answer: restored, after: -1}
 	r := shimctl.Invoke(t, []string{serveRestore(t, c)}, "", "snapshot", "restore", SnapshotFile(t, EtcdSnapshotOf(t)))

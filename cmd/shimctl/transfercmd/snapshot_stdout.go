@@ -15,7 +15,7 @@ import (
 
 // saveToStdout writes a snapshot to standard output. It verifies a temporary copy first, so that a
 // failure writes nothing, and a slow reader doesn't hold up the node.
-func saveToStdout(ctx context.Context, a *command.App, forFirst bool) error {
+func saveToStdout(ctx context.Context, a *command.App) error {
 	if termsafe.IsTerminal(a.Stdout) {
 		return exitcode.Errorf(exitcode.Usage, "standard output is a terminal: redirect it, or specify a file")
 	}
@@ -31,9 +31,6 @@ func saveToStdout(ctx context.Context, a *command.App, forFirst bool) error {
 	}
 	defer func() { _ = f.Close() }() // temporary
 	header, size, err := fetchSnapshot(ctx, a, n, f)
-	if err == nil && forFirst {
-		f, header, size, err = convertPart(ctx, f, unnamedFile)
-	}
 	if ctx.Err() != nil {
 		return errors.New("interrupted; nothing was saved")
 	}

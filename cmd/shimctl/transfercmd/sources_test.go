@@ -82,10 +82,6 @@ func TestSave_StandardOutput(t *testing.T) {
 	if r.Code != exitcode.OK || r.Stdout != string(whole) || !strings.Contains(r.Stderr, "Saved to standard output") {
 		t.Errorf("exit code %d, %d bytes of %d, %s", r.Code, len(r.Stdout), len(whole), r.Stderr)
 	}
-	r = shimctl.Invoke(t, s, "", "snapshot", "save", "--format", "kineshim", "-")
-	if h, err := snapshot.Verify(strings.NewReader(r.Stdout)); err != nil || h.Keys != 2 {
-		t.Errorf("%+v, %v", h, err)
-	}
 	r = shimctl.Invoke(t, []string{ServeSaver(t, &Saver{Parts: [][]byte{whole[:5000]}})}, "", "snapshot", "save", "-")
 	if r.Code != exitcode.Failed || r.Stdout != "" {
 		t.Errorf("a truncated snapshot: exit code %d, %d bytes", r.Code, len(r.Stdout))
