@@ -14,7 +14,7 @@ import (
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/console"
 	"kineshim/cmd/shimctl/internal/exitcode"
-	"kineshim/cmd/shimctl/transfercmd"
+	"kineshim/kineshim/snapshot/transfer"
 )
 
 func newExport(a *command.App) *cobra.Command {
@@ -56,7 +56,7 @@ func exportDump(ctx context.Context, a *command.App, s backupSource, database, p
 	if err != nil {
 		return err
 	}
-	err = transfercmd.WriteWhole(ctx, path, func(f *os.File) error {
+	err = transfer.WriteWhole(ctx, path, func(f *os.File) error {
 		dump, err := openDump(ctx, a, b, e, "downloading")
 		if err != nil {
 			return err

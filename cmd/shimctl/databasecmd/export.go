@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"kineshim/cmd/shimctl/internal/command"
-	"kineshim/cmd/shimctl/transfercmd"
 	"kineshim/internal/config"
+	"kineshim/kineshim/snapshot/transfer"
 	"kineshim/postgres/osuser"
 	"kineshim/postgres/pgexec"
 	"kineshim/proto"
@@ -54,7 +54,7 @@ func (s session) export(ctx context.Context, name, path string) error {
 		return err
 	}
 
-	err = transfercmd.WriteWhole(ctx, path, func(f *os.File) error {
+	err = transfer.WriteWhole(ctx, path, func(f *os.File) error {
 		if len(login.Password) > 0 { // otherwise pg_dump prompts for it
 			defer s.NewProgress("dumping " + name).Elapsed()()
 		}

@@ -4,20 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"kineshim/cmd/shimctl/internal/client"
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/cmd/shimctl/internal/render"
 	"kineshim/kineshim/snapshot"
-	"kineshim/kineshim/snapshot/etcdlive"
-	"kineshim/kineshim/snapshot/kinedb"
+	"kineshim/kineshim/snapshot/transfer"
 )
 
 // ExportFormat is the value of export's flag --format, and of k3s leave's flag --to.
@@ -94,8 +90,10 @@ func exportSQLite(ctx context.Context, a *command.App, path string) error {
 	defer n.Close()
 	began := time.Now()
 	var content *snapshot.Content
-	err = WriteWhole(ctx, path, func(f *os.File) (err error) {
-		content, err = writeSQLite(ctx, a, n, f)
+	err = transfer.WriteWhole(ctx, path, func(f *os.File) (err error) {
+		show := a.NewProgress("exporting")
+		defer show.Clear()
+		content, err = transfer.WriteSQLite(ctx, n.Conn, f, show.Keys)
 		return err
 	})
 	if err != nil {
@@ -105,50 +103,4 @@ func exportSQLite(ctx context.Context, a *command.App, path string) error {
 		path, render.Millis(time.Since(began).Milliseconds()), content.Header.Keys, content.Header.Revision,
 		renderOmitted(content.Omitted))
 	return nil
-}
-
-// writeSQLite reads all keys through the etcd API, which the control socket also serves, and writes
-// them to the file. It returns what it read.
-func writeSQLite(ctx context.Context, a *command.App, n *client.Node, f *os.File) (*snapshot.Content, error) {
-	c, err := etcdlive.Read(ctx, n.Conn)
-	if err != nil {
-		return nil, err
-	}
-	if c.Header.Keys == 0 {
-		return nil, errors.New("the cluster holds no keys")
-	}
-	show := a.NewProgress("exporting")
-	defer show.Clear()
-	written, rows := int64(0), c.Rows
-	c.Rows = func(ctx context.Context, yield func(snapshot.Row) error) error {
-		return rows(ctx, func(r snapshot.Row) error {
-			written++
-			show.Keys(written, c.Header.Keys)
-			return yield(r)
-		})
-	}
-	// SQLite opens files by name, and in a directory that other users control, the name could be
-	// redirected. So SQLite writes to a private directory.
-	dir, err := os.MkdirTemp(copyDir(), "shimctl-export-*")
-	if err != nil {
-		return nil, explainNoCopy(err)
-	}
-	defer os.RemoveAll(dir)
-	path := filepath.Join(dir, "state.db")
-	if err := kinedb.WriteSQLite(ctx, path, c); err != nil {
-		return nil, explainFullDisk(err)
-	}
-	if written != c.Header.Keys {
-		return nil, fmt.Errorf("received %d keys instead of %d: check shimctl status and try again",
-			written, c.Header.Keys)
-	}
-	from, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer from.Close() // read-only
-	if _, err := io.Copy(f, from); err != nil {
-		return nil, err
-	}
-	return c, f.Sync()
 }

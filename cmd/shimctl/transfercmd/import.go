@@ -1,12 +1,9 @@
 package transfercmd
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -16,16 +13,14 @@ import (
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/cmd/shimctl/internal/render"
-	"kineshim/k3s/k3sdata"
-	"kineshim/kineshim/snapshot"
-	"kineshim/kineshim/snapshot/opener"
+	"kineshim/kineshim/snapshot/transfer"
 	"kineshim/proto"
 )
 
 // importOptions are the flags of import.
 type importOptions struct {
 	replace, yes, dryRun, incomplete bool
-	access                           sourceAccess
+	access                           transfer.Access
 }
 
 // NewImport returns the command import.
@@ -77,9 +72,9 @@ ETCDCTL_USER and ETCDCTL_PASSWORD.`,
 	cmd.Flags().BoolVar(&o.yes, "yes", false, "with --replace: skip the confirmation")
 	cmd.Flags().BoolVar(&o.incomplete, "incomplete", false,
 		"import even if SOURCE lacks objects that every Kubernetes cluster has")
-	cmd.Flags().StringVar(&o.access.ca, "cacert", "", "CA certificate `file` for verifying SOURCE")
-	cmd.Flags().StringVar(&o.access.cert, "cert", "", "client certificate `file` for SOURCE")
-	cmd.Flags().StringVar(&o.access.key, "key", "", "client key `file` for SOURCE")
+	cmd.Flags().StringVar(&o.access.CA, "cacert", "", "CA certificate `file` for verifying SOURCE")
+	cmd.Flags().StringVar(&o.access.Cert, "cert", "", "client certificate `file` for SOURCE")
+	cmd.Flags().StringVar(&o.access.Key, "key", "", "client key `file` for SOURCE")
 	return cmd
 }
 
@@ -89,22 +84,22 @@ func importFrom(ctx context.Context, a *command.App, name string, o importOption
 	if err != nil {
 		return fmt.Errorf("%w\n%s", err, unchanged)
 	}
-	defer src.close()
+	defer src.Close()
 	copied, err := copySource(ctx, a, src)
 	if ctx.Err() != nil {
 		return fmt.Errorf("interrupted; %s", unchanged)
 	}
 	if err != nil {
-		return fmt.Errorf("%s: %w\n%s%s", src.name, err, src.warnings(), unchanged)
+		return fmt.Errorf("%s: %w\n%s%s", src.Name, err, renderWarnings(src.Warnings()), unchanged)
 	}
-	defer copied.close()
-	fmt.Fprint(a.Stdout, copied.render(src))
-	if err := copied.suspicious(src); err != nil && !o.incomplete && !o.dryRun {
+	defer copied.Close()
+	fmt.Fprint(a.Stdout, renderCopy(copied, src))
+	if err := copied.CheckComplete(src); err != nil && !o.incomplete && !o.dryRun {
 		return exitcode.Errorf(exitcode.Unsafe, "%w\n%s", err, unchanged)
 	} else if err != nil {
 		fmt.Fprintf(a.Stdout, "\nWarning: %v\n", err)
 	}
-	fmt.Fprint(a.Stdout, ClockWarning(copied.header, time.Now()))
+	fmt.Fprint(a.Stdout, ClockWarning(copied.Header, time.Now()))
 	if o.dryRun {
 		showTarget(ctx, a, copied)
 		return nil
@@ -123,8 +118,8 @@ func importFrom(ctx context.Context, a *command.App, name string, o importOption
 			}
 		}
 	}
-	oversize := oversizeWarning(ctx, a, n, copied.large)
-	r, sent, err := copied.upload(o.replace).run(ctx, a, n)
+	oversize := oversizeWarning(ctx, a, n, copied.Large)
+	r, sent, err := uploadOf(copied, o.replace).run(ctx, a, n)
 	if err != nil {
 		return err
 	}
@@ -133,7 +128,8 @@ func importFrom(ctx context.Context, a *command.App, name string, o importOption
 	if err := compareImport(ctx, a, n, sent, r.GetRevision()); err != nil {
 		return err
 	}
-	fmt.Fprint(a.Stdout, copied.renderCompared(), src.warnings(), oversize, revisionWarning(r.GetRevision()))
+	fmt.Fprint(a.Stdout, renderCompared(copied), renderWarnings(src.Warnings()))
+	fmt.Fprint(a.Stdout, oversize, revisionWarning(r.GetRevision()))
 	reportLaterWrites(ctx, a, src, copied)
 	repairK3s(ctx, a, n)
 	return nil
@@ -165,26 +161,22 @@ var importing = outcomes{
 	unknown:    "the outcome is unknown, either all keys were imported or none: import again with --replace",
 }
 
-// upload returns the step that sends the copy to the primary.
-func (c *sourceCopy) upload(replace bool) upload {
-	data := func(_ context.Context, to io.Writer) error {
-		_, err := io.Copy(to, io.NewSectionReader(c.file, 0, c.size))
-		return err
-	}
-	return upload{replace: replace, outcomes: importing, data: data, size: c.size}
+// uploadOf returns the step that sends the copy to the primary.
+func uploadOf(c *transfer.Copy, replace bool) upload {
+	return upload{replace: replace, outcomes: importing, data: c.Write, size: c.Size}
 }
 
 // showTarget reports whether this cluster could accept the copy.
-func showTarget(ctx context.Context, a *command.App, c *sourceCopy) {
+func showTarget(ctx context.Context, a *command.App, c *transfer.Copy) {
 	fmt.Fprintf(a.Stdout, "\nThe import would take about %s. Nothing has changed.\n",
-		render.Millis(c.estimate().Milliseconds()))
+		render.Millis(c.Estimate().Milliseconds()))
 	n, err := connectPrimary(ctx, a)
 	if err != nil {
-		fmt.Fprintf(a.Stdout, "The import isn't possible yet: %v\n%s", err, oversizeWarning(ctx, a, nil, c.large))
+		fmt.Fprintf(a.Stdout, "The import isn't possible yet: %v\n%s", err, oversizeWarning(ctx, a, nil, c.Large))
 		return
 	}
 	defer n.Close()
-	defer fmt.Fprint(a.Stdout, oversizeWarning(ctx, a, n, c.large))
+	defer fmt.Fprint(a.Stdout, oversizeWarning(ctx, a, n, c.Large))
 	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
 	r, err := etcdserverpb.NewKVClient(n.Conn).Range(ctx,
@@ -201,9 +193,9 @@ func showTarget(ctx context.Context, a *command.App, c *sourceCopy) {
 }
 
 // laterRevision returns the revision that the source is at now.
-func laterRevision(ctx context.Context, a *command.App, src source) (int64, error) {
+func laterRevision(ctx context.Context, a *command.App, src *transfer.Source) (int64, error) {
 	defer a.NewProgress("checking for later writes").Elapsed()()
-	again, closer, err := src.open(ctx)
+	again, closer, err := src.Open(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -212,85 +204,49 @@ func laterRevision(ctx context.Context, a *command.App, src source) (int64, erro
 }
 
 // reportLaterWrites warns if the source has changed since it was copied.
-func reportLaterWrites(ctx context.Context, a *command.App, src source, c *sourceCopy) {
+func reportLaterWrites(ctx context.Context, a *command.App, src *transfer.Source, c *transfer.Copy) {
 	later, err := laterRevision(ctx, a, src)
-	if err != nil || later == c.header.Revision { // after an error, the copy itself is still complete
+	if err != nil || later == c.Header.Revision { // after an error, the copy itself is still complete
 		return
 	}
 	fmt.Fprintf(a.Stdout, `
 Clients are still writing to %s: it is at revision %d, but the copy is from revision %d.
 Treat this as a trial. For the real migration, stop k3s on all servers and import again with --replace.
-`, src.name, later, c.header.Revision)
+`, src.Name, later, c.Header.Revision)
 }
 
-// sourceCopy is a point-in-time copy of the source, in an unlinked file.
-type sourceCopy struct {
-	file    *os.File
-	size    int64
-	header  snapshot.Header
-	kinds   kinds
-	cluster k3sdata.Cluster
-	newest  opener.Newest
-	large   largeObjects
-	omitted []string
-	took    time.Duration
-}
-
-func (c *sourceCopy) close() { _ = c.file.Close() } // the content isn't needed any more
-
-// copySource reads the source in a single pass, so that it is in use as briefly as possible.
-func copySource(ctx context.Context, a *command.App, src source) (_ *sourceCopy, err error) {
-	file, err := unnamedFile()
+// copySource reads the source, and shows its progress.
+func copySource(ctx context.Context, a *command.App, src *transfer.Source) (_ *transfer.Copy, err error) {
+	c, err := transfer.NewCopy()
 	if err != nil {
 		return nil, err
 	}
-	c := &sourceCopy{file: file, kinds: kinds{}}
 	defer func() {
 		if err != nil {
-			c.close()
+			c.Close()
 		}
 	}()
+
 	began := time.Now()
 	stop := a.NewProgress("listing the keys").Elapsed()
-	content, closer, err := src.open(ctx)
+	content, closer, err := src.Open(ctx)
 	stop()
 	if err != nil {
 		return nil, err
 	}
-	c.header, c.omitted = content.Header, content.Omitted
-	if c.header.Keys == 0 {
-		return nil, errors.Join(errNoKeys, closer.Close())
-	}
-	show := a.NewProgress("reading")
-	defer show.Clear()
-	read, rows := int64(0), content.Rows
-	content.Rows = func(ctx context.Context, yield func(snapshot.Row) error) error {
-		return rows(ctx, func(r snapshot.Row) error {
-			read++
-			c.kinds.add(r)
-			c.cluster.Add(r.Key, r.Value, r.Mod)
-			c.newest.Add(r.Key, r.Value)
-			c.large.add(r)
-			show.Keys(read, c.header.Keys)
-			return yield(r)
-		})
-	}
-	w := bufio.NewWriterSize(file, restoreChunk)
-	err = content.Write(ctx, w)
-	if err == nil {
-		err = w.Flush()
-	}
+
+	err = c.Fill(ctx, content, a.NewProgress("reading").Keys)
+
 	stop = a.NewProgress("checking the source").Elapsed()
-	err = errors.Join(explainFullDisk(err), closer.Close())
+	err = errors.Join(err, closer.Close())
 	stop()
-	if err != nil {
-		return nil, err
-	}
-	c.took = time.Since(began)
-	c.size, err = file.Seek(0, io.SeekCurrent)
+	c.Took = time.Since(began)
 	return c, err
 }
 
-// errNoKeys means that the source's tables exist but are empty.
-var errNoKeys = errors.New("it contains no keys. If it is a copy of k3s's state.db, stop k3s and copy state.db-wal " +
-	"too, or import the original file")
+// compareImport compares the cluster with what was sent to it, and shows its progress.
+func compareImport(ctx context.Context, a *command.App, n *client.Node, sent transfer.Data, revision int64) error {
+	show := a.NewProgress("comparing")
+	defer show.Clear()
+	return transfer.Compare(ctx, etcdserverpb.NewKVClient(n.Conn), sent, revision, show.Keys)
+}

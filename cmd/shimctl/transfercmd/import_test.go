@@ -23,8 +23,11 @@ import (
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/kineshim/snapshot"
 	"kineshim/kineshim/snapshot/kinedb"
+	"kineshim/kineshim/snapshot/transfer"
 	"kineshim/proto"
 )
+
+const systemNamespace = "/registry/namespaces/kube-system"
 
 // stateDB writes a k3s database with the keys, whose values are their names.
 func stateDB(t *testing.T, keys ...string) string {
@@ -123,7 +126,7 @@ func serveTaking(t *testing.T, n *takingNode) []string {
 func k3sKeys() []string {
 	keys := []string{systemNamespace, "/registry/namespaces/default", "/registry/events/default/a.1",
 		"/registry/services/specs/default/x", "/registry/helm.cattle.io/helmcharts/kube-system/traefik", "/bootstrap/1234"}
-	for i := range 2*comparePage + 3 {
+	for i := range 2*transfer.ComparePage + 3 {
 		keys = append(keys, fmt.Sprintf("/registry/pods/default/p%04d", i))
 	}
 	return keys
@@ -133,7 +136,7 @@ func TestImport_CopiesAndCompares(t *testing.T) {
 	n := &takingNode{busy: 2}
 	r := shimctl.Invoke(t, serveTaking(t, n), "", "import", stateDB(t, k3sKeys()...))
 	r.Expect(t, exitcode.OK, "state.db: 409 keys at revision ", "403  pods", "2    namespaces",
-		"services/specs", "helm.cattle.io/helmcharts", bootstrapKind,
+		"services/specs", "helm.cattle.io/helmcharts", "k3s's certificates",
 		"leases: 1", "Imported 20 keys", "Compared: all 409 keys match what shimctl read",
 		"Not imported: history", "Not imported: version counters", "Not imported: lease IDs",
 		"only increased by a fixed amount")

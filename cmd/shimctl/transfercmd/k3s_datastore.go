@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
@@ -12,6 +11,7 @@ import (
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/render"
 	"kineshim/k3s/k3sdata"
+	"kineshim/kineshim/snapshot/transfer"
 	"kineshim/proto"
 )
 
@@ -25,29 +25,30 @@ type moveDatastore struct {
 }
 
 // withCopy reads a source, and calls use with the copy.
-func (d *moveDatastore) withCopy(ctx context.Context, name string, use func(source, *sourceCopy) error) error {
-	src, err := findSource(ctx, d.app, name, sourceAccess{})
+func (d *moveDatastore) withCopy(ctx context.Context, name string,
+	use func(*transfer.Source, *transfer.Copy) error) error {
+	src, err := findSource(ctx, d.app, name, transfer.Access{})
 	if err != nil {
 		return err
 	}
-	defer src.close()
-	if src.found != nil {
-		src.found.Original = true // k3smove only names k3s's own datastore
+	defer src.Close()
+	if src.Found != nil {
+		src.Found.Original = true // k3smove only names k3s's own datastore
 	}
 
 	copied, err := copySource(ctx, d.app, src)
 	if err != nil {
-		return fmt.Errorf("%s: %w", src.name, err)
+		return fmt.Errorf("%s: %w", src.Name, err)
 	}
-	defer copied.close()
+	defer copied.Close()
 	return use(src, copied)
 }
 
 func (d *moveDatastore) Preview(ctx context.Context, name string) (c *k3sdata.Cluster, err error) {
-	err = d.withCopy(ctx, name, func(src source, copied *sourceCopy) error {
-		fmt.Fprint(d.app.Stdout, copied.render(src), oversizeWarning(ctx, d.app, d.node, copied.large))
-		fmt.Fprintf(d.app.Stdout, "Importing this takes about %s.\n", render.Millis(copied.estimate().Milliseconds()))
-		c = &copied.cluster
+	err = d.withCopy(ctx, name, func(src *transfer.Source, copied *transfer.Copy) error {
+		fmt.Fprint(d.app.Stdout, renderCopy(copied, src), oversizeWarning(ctx, d.app, d.node, copied.Large))
+		fmt.Fprintf(d.app.Stdout, "Importing this takes about %s.\n", render.Millis(copied.Estimate().Milliseconds()))
+		c = &copied.Cluster
 		return nil
 	})
 	return c, err
@@ -65,32 +66,13 @@ func (d *moveDatastore) BecomePrimary(ctx context.Context) error {
 		client.DefaultPromoteWait)
 }
 
-// heartbeatPrefixes are the keys whose last write doesn't matter.
-var heartbeatPrefixes = []string{registry + "leases/", registry + "masterleases/", registry + "events/"}
-
-// checkUnreadWrites returns an error if a stopped etcd has writes that the copy lacks, and that
-// nothing would repeat.
-func checkUnreadWrites(src source) error {
-	if src.found == nil {
-		return nil
-	}
-	for _, key := range src.found.UnreadKeys {
-		if !slices.ContainsFunc(heartbeatPrefixes, func(p string) bool { return strings.HasPrefix(key, p) }) {
-			return fmt.Errorf("etcd stopped before it had stored its last write to %q in its database. "+
-				"Run this again once k3s has been running on a majority of its servers, "+
-				"or add --incomplete to lose that write", key)
-		}
-	}
-	return nil
-}
-
 func (d *moveDatastore) Import(ctx context.Context, name string) error {
-	return d.withCopy(ctx, name, func(src source, copied *sourceCopy) error {
-		fmt.Fprint(d.app.Stdout, src.warnings())
-		if err := checkUnreadWrites(src); err != nil && !d.incomplete {
+	return d.withCopy(ctx, name, func(src *transfer.Source, copied *transfer.Copy) error {
+		fmt.Fprint(d.app.Stdout, renderWarnings(src.Warnings()))
+		if err := src.CheckUnreadWrites(); err != nil && !d.incomplete {
 			return err
 		}
-		r, sent, err := copied.upload(true).run(ctx, d.app, d.node)
+		r, sent, err := uploadOf(copied, true).run(ctx, d.app, d.node)
 		if err != nil {
 			return err
 		}
@@ -100,8 +82,8 @@ func (d *moveDatastore) Import(ctx context.Context, name string) error {
 		fmt.Fprintf(d.app.Stdout, "Imported %d keys in %s. All of them match the source.\n%s",
 			r.GetKeys(), render.Millis(r.GetTookMs()), revisionWarning(r.GetRevision()))
 		later, err := laterRevision(ctx, d.app, src)
-		if err == nil && later != copied.header.Revision {
-			err = fmt.Errorf("%s has changed during the import: stop every k3s that uses it", src.name)
+		if err == nil && later != copied.Header.Revision {
+			err = fmt.Errorf("%s has changed during the import: stop every k3s that uses it", src.Name)
 		}
 		return err
 	})

@@ -9,6 +9,7 @@ import (
 
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
+	"kineshim/kineshim/snapshot/transfer"
 )
 
 // SQLite deletes its WAL when k3s closes it. Only a copy can have lost that file.
@@ -25,8 +26,8 @@ func TestMoveDatastore_ExpectsNoWALAfterK3sHasStopped(t *testing.T) {
 	shimctl.Invoke(t, nil, "", "import", "--dry-run", path).Expect(t, exitcode.OK, "without its -wal file")
 
 	d := &moveDatastore{app: command.NewApp(strings.NewReader(""), io.Discard, io.Discard)}
-	err = d.withCopy(t.Context(), path, func(src source, _ *sourceCopy) error {
-		if warnings := src.warnings(); warnings != "" {
+	err = d.withCopy(t.Context(), path, func(src *transfer.Source, _ *transfer.Copy) error {
+		if warnings := src.Warnings(); len(warnings) > 0 {
 			t.Errorf("got %q; want no warning", warnings)
 		}
 		return nil

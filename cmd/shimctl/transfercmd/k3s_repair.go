@@ -11,6 +11,7 @@ import (
 	"kineshim/cmd/shimctl/internal/k3shost"
 	"kineshim/internal/config"
 	"kineshim/k3s/k3smove"
+	"kineshim/kineshim/snapshot/transfer"
 )
 
 // NewMoveHost connects package k3smove to this machine and its node, which is nil if it is
@@ -43,8 +44,7 @@ func repairK3s(ctx context.Context, a *command.App, n *client.Node) (mayStart bo
 		return true
 	}
 	fmt.Fprintln(a.Stdout)
-	reloaded := &target{kv: etcdserverpb.NewKVClient(n.Conn), next: []byte{0}}
-	_, err := reloaded.read(ctx)
+	err := transfer.AwaitLoaded(ctx, etcdserverpb.NewKVClient(n.Conn))
 	if err == nil {
 		err = NewMoveHost(a, machine, n, k3smove.Options{}, false).RepairAfterRestore(ctx)
 	}

@@ -2,23 +2,23 @@ package transfercmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
-	"maps"
-	"slices"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/k3s/k3sdata"
-	"kineshim/kineshim/snapshot"
+	"kineshim/kineshim/snapshot/transfer"
 	"kineshim/restarts"
 	"kineshim/volumes"
 	"kineshim/volumes/guard"
 	"kineshim/workloads/identity"
 	"kineshim/workloads/images"
 )
+
+// requestTimeout limits the reads of the cluster's settings and databases.
+const requestTimeout = 10 * time.Second
 
 // switchKeys exist while volume backups, pod moves, image pulls and the update window are on.
 var switchKeys = []string{volumes.SettingKey, identity.Key, images.SettingKey, restarts.WindowKey}
@@ -50,9 +50,9 @@ type protection struct {
 // readProtection compares the live data with the new data. It prints its warnings at once, because
 // shimctl may be killed once the upload has begun. Only unreadable new data is an error.
 func readProtection(ctx context.Context, a *command.App, kv etcdserverpb.KVClient,
-	data snapshotWriter) (protection, error) {
+	data transfer.Data) (protection, error) {
 	p := protection{switches: map[string][]byte{}}
-	absent, err := absentKeys(ctx, data, switchKeys)
+	absent, err := data.AbsentKeys(ctx, switchKeys)
 	if err != nil {
 		return p, err
 	}
@@ -83,91 +83,6 @@ func readProtection(ctx context.Context, a *command.App, kv etcdserverpb.KVClien
 	return p, nil
 }
 
-// absentKeys returns those of the keys that the data lacks. It reads no further than the last one.
-func absentKeys(ctx context.Context, data snapshotWriter, keys []string) ([]string, error) {
-	reader, stop := pipeSnapshot(ctx, data)
-	defer stop()
-	in, err := snapshot.NewReader(reader)
-	if err != nil {
-		return nil, err
-	}
-
-	absent, last := slices.Clone(keys), slices.Max(keys)
-	for {
-		rec, err := in.Next()
-		switch {
-		case errors.Is(err, io.EOF):
-			return absent, nil
-		case err != nil:
-			return nil, err
-		case rec.Row == nil:
-		case rec.Row.Key > last:
-			return absent, nil
-		default:
-			absent = slices.DeleteFunc(absent, func(key string) bool { return key == rec.Row.Key })
-		}
-	}
-}
-
-// addTo returns the data with the switches.
-func (p protection) addTo(data snapshotWriter) snapshotWriter {
-	if len(p.switches) == 0 {
-		return data
-	}
-	return func(ctx context.Context, to io.Writer) error {
-		reader, stop := pipeSnapshot(ctx, data)
-		defer stop()
-		return copyWithKeys(to, reader, p.switches)
-	}
-}
-
-// copyWithKeys copies a snapshot, and inserts keys that it lacks. They get the snapshot's own
-// revision, so that --keep-revision keeps it. The copy only gets its checksum after the original's
-// has been verified.
-func copyWithKeys(to io.Writer, from io.Reader, values map[string][]byte) error {
-	in, err := snapshot.NewReader(from)
-	if err != nil {
-		return err
-	}
-	header := in.Header()
-	header.Keys += int64(len(values))
-	header.Revision = max(header.Revision, 1)
-	out, err := snapshot.NewWriter(to, header)
-	if err != nil {
-		return err
-	}
-
-	pending := slices.Sorted(maps.Keys(values))
-	for {
-		rec, err := in.Next()
-		atEnd := errors.Is(err, io.EOF)
-		if err != nil && !atEnd {
-			return err
-		}
-		if rec.Lease != nil {
-			if err := out.Lease(*rec.Lease); err != nil {
-				return err
-			}
-			continue
-		}
-
-		for ; len(pending) > 0 && (atEnd || pending[0] < rec.Row.Key); pending = pending[1:] {
-			key := pending[0]
-			row := snapshot.Row{Key: key, Value: values[key], Create: header.Revision, Mod: header.Revision, Version: 1}
-			if err := out.Row(row); err != nil {
-				return err
-			}
-		}
-
-		if atEnd {
-			return out.Close()
-		}
-		if err := out.Row(*rec.Row); err != nil {
-			return err
-		}
-	}
-}
-
 // putBackVolumes records again where the volumes' files are. A failure is a warning: the data is restored.
 func (p protection) putBackVolumes(ctx context.Context, a *command.App, kv etcdserverpb.KVClient) {
 	if p.volumes.Empty() {
@@ -175,8 +90,7 @@ func (p protection) putBackVolumes(ctx context.Context, a *command.App, kv etcds
 	}
 
 	stop := a.NewProgress("waiting for the primary to load the data").Elapsed()
-	reloaded := &target{kv: kv, next: []byte{0}}
-	_, err := reloaded.read(ctx)
+	err := transfer.AwaitLoaded(ctx, kv)
 	stop()
 
 	if err == nil {

@@ -24,6 +24,7 @@ import (
 	"kineshim/cmd/shimctl/internal/render"
 	"kineshim/internal/bytesize"
 	"kineshim/kineshim/snapshot"
+	"kineshim/kineshim/snapshot/transfer"
 )
 
 // saveStall is how long a save waits without receiving data. A primary that fails may leave its
@@ -90,7 +91,7 @@ func saveSnapshot(ctx context.Context, a *command.App, path string) error {
 	began := time.Now()
 	var header snapshot.Header
 	var size int64
-	err = WriteWhole(ctx, path, func(f *os.File) (err error) {
+	err = transfer.WriteWhole(ctx, path, func(f *os.File) (err error) {
 		header, size, err = fetchSnapshot(ctx, a, n, f)
 		return err
 	})
@@ -115,19 +116,7 @@ func fetchSnapshot(ctx context.Context, a *command.App, n *client.Node,
 	if err := f.Sync(); err != nil {
 		return h, 0, err
 	}
-	return verifyPart(f)
-}
-
-// verifyPart verifies the snapshot that a node sent, which always ends with a checksum.
-func verifyPart(f *os.File) (h snapshot.Header, size int64, err error) {
-	found, err := readSnapshot(f)
-	if err != nil {
-		return h, 0, err
-	}
-	if found.copied {
-		err = fmt.Errorf("%w: its checksum is missing", snapshot.ErrTruncated)
-	}
-	return found.header, found.size, errors.Join(err, found.close())
+	return transfer.VerifyReceived(f)
 }
 
 // receiveSnapshot requests a snapshot through the etcd API, which the control socket also serves,

@@ -17,6 +17,7 @@ import (
 	"kineshim/cmd/shimctl/internal/render"
 	"kineshim/k3s/k3smove"
 	"kineshim/kineshim/snapshot"
+	"kineshim/kineshim/snapshot/transfer"
 	"kineshim/proto"
 )
 
@@ -78,15 +79,15 @@ func restoreSnapshot(ctx context.Context, a *command.App, path string, o restore
 	if err != nil {
 		return fmt.Errorf("%w\nnothing has changed", err)
 	}
-	defer func() { _ = found.close() }() // read-only
+	defer func() { _ = found.Close() }() // read-only
 	n, err := ConnectToPrimary(ctx, a)
 	if err != nil {
 		return err
 	}
 	defer n.Close()
-	fmt.Fprint(a.Stdout, renderRestore(n.Status, found.source.Name, found, o), renderWarnings(found.source.Warnings))
+	fmt.Fprint(a.Stdout, renderRestore(n.Status, found.Source.Name, found, o), renderWarnings(found.Source.Warnings))
 	if !o.keepRevision {
-		fmt.Fprint(a.Stdout, ClockWarning(found.header, time.Now()))
+		fmt.Fprint(a.Stdout, ClockWarning(found.Header, time.Now()))
 	}
 	if o.replace {
 		fmt.Fprint(a.Stdout, RunningK3sWarning(ctx, a, n))
@@ -96,7 +97,7 @@ func restoreSnapshot(ctx context.Context, a *command.App, path string, o restore
 			return err
 		}
 	}
-	return uploadSnapshot(ctx, a, n, found, o)
+	return uploadSnapshot(ctx, a, n, found.Write, found.Size, o)
 }
 
 // ConnectToPrimary connects to the node that restores.
@@ -119,9 +120,9 @@ func ConnectToPrimary(ctx context.Context, a *command.App) (*client.Node, error)
 }
 
 // renderRestore explains what is about to happen.
-func renderRestore(st *proto.StatusResponse, path string, f *savedSnapshot, o restoreOptions) string {
-	h := f.header
-	text := fmt.Sprintf("Restore %s: %s", path, snapshotText(h, f.size))
+func renderRestore(st *proto.StatusResponse, path string, f *transfer.Saved, o restoreOptions) string {
+	h := f.Header
+	text := fmt.Sprintf("Restore %s: %s", path, snapshotText(h, f.Size))
 	if !h.Taken.IsZero() {
 		text += ",\n  taken at " + showTaken(h)
 	}
@@ -137,7 +138,7 @@ func renderRestore(st *proto.StatusResponse, path string, f *savedSnapshot, o re
 		text += "  " + RenderAccess(a)
 	}
 	text += "  Not restored: history (older revisions and deleted keys), alarms, and the member list.\n"
-	if f.copied {
+	if f.Copied {
 		text += "  " + copiedNote + "\n"
 	}
 	if o.replace {
@@ -149,20 +150,22 @@ func renderRestore(st *proto.StatusResponse, path string, f *savedSnapshot, o re
 // RestoreContent replaces all keys with c, which takes about size bytes as a snapshot, and prints
 // the result. It asks for no confirmation.
 func RestoreContent(ctx context.Context, a *command.App, n *client.Node, c *snapshot.Content, size int64) error {
-	return uploadSnapshot(ctx, a, n, &savedSnapshot{header: c.Header, size: size, content: c},
-		restoreOptions{replace: true})
+	return uploadSnapshot(ctx, a, n, c.Write, size, restoreOptions{replace: true})
 }
 
-// uploadSnapshot sends the file and prints the result. If the outcome is unknown, it doesn't report
+// uploadSnapshot sends the data and prints the result. If the outcome is unknown, it doesn't report
 // a failure.
-func uploadSnapshot(ctx context.Context, a *command.App, n *client.Node, f *savedSnapshot, o restoreOptions) error {
-	large, err := largeObjectsIn(ctx, a, f)
+func uploadSnapshot(ctx context.Context, a *command.App, n *client.Node, data transfer.Data, size int64,
+	o restoreOptions) error {
+	show := a.NewProgress("checking object sizes")
+	large, err := data.LargeObjects(ctx, func(read int64) { show.Bytes(min(read, size), size) })
+	show.Clear()
 	if err != nil {
 		return fmt.Errorf("read the file: %w; nothing has changed", err)
 	}
 	oversize := oversizeWarning(ctx, a, n, large)
 
-	r, _, err := upload{restoreOptions: o, outcomes: restoring, data: f.write, size: f.size}.run(ctx, a, n)
+	r, _, err := upload{restoreOptions: o, outcomes: restoring, data: data, size: size}.run(ctx, a, n)
 	if err != nil {
 		return err
 	}
@@ -178,44 +181,6 @@ func uploadSnapshot(ctx context.Context, a *command.App, n *client.Node, f *save
 		fmt.Fprintln(a.Stdout, "Where it wasn't stopped, restart it: sudo systemctl restart k3s")
 	}
 	return nil
-}
-
-// pipeSnapshot streams the snapshot in the format that nodes restore, until stop is called.
-func pipeSnapshot(ctx context.Context, write snapshotWriter) (_ io.Reader, stop func()) {
-	reader, writer := io.Pipe()
-	written := make(chan struct{})
-	go func() { // exits once the reader is closed; stop waits for it
-		defer close(written)
-		writer.CloseWithError(write(ctx, writer)) // nil: EOF
-	}()
-	return reader, func() {
-		_ = reader.Close() // never returns an error
-		<-written
-	}
-}
-
-func largeObjectsIn(ctx context.Context, a *command.App, f *savedSnapshot) (largeObjects, error) {
-	reader, stop := pipeSnapshot(ctx, f.write)
-	defer stop()
-	in, err := snapshot.NewReader(reader)
-	if err != nil {
-		return nil, err
-	}
-	show := a.NewProgress("checking object sizes")
-	defer show.Clear()
-	var large largeObjects
-	for {
-		rec, err := in.Next()
-		switch {
-		case errors.Is(err, io.EOF):
-			return large, nil
-		case err != nil:
-			return nil, err
-		case rec.Row != nil:
-			large.add(*rec.Row)
-			show.Bytes(min(in.Read(), f.size), f.size)
-		}
-	}
 }
 
 // send sends the first message and all of the data. If the node closes the stream, it stops without

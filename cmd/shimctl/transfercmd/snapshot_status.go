@@ -15,6 +15,7 @@ import (
 	"kineshim/cmd/shimctl/internal/render"
 	"kineshim/internal/bytesize"
 	"kineshim/kineshim/snapshot"
+	"kineshim/kineshim/snapshot/transfer"
 )
 
 func newSnapshotStatus(a *command.App) *cobra.Command {
@@ -41,9 +42,9 @@ func showSnapshot(ctx context.Context, a *command.App, path string, format comma
 	if err != nil {
 		return err
 	}
-	defer func() { _ = found.close() }() // read-only
-	warnings := renderWarnings(found.source.Warnings)
-	text := renderSnapshot(found.source.Name, found) + warnings
+	defer func() { _ = found.Close() }() // read-only
+	warnings := renderWarnings(found.Source.Warnings)
+	text := renderSnapshot(found.Source.Name, found) + warnings
 	if format == command.JSON {
 		fmt.Fprint(a.Stderr, warnings)
 		if text, err = snapshotJSON(path, found); err != nil {
@@ -56,8 +57,8 @@ func showSnapshot(ctx context.Context, a *command.App, path string, format comma
 	return nil
 }
 
-func renderSnapshot(path string, f *savedSnapshot) string {
-	h := f.header
+func renderSnapshot(path string, f *transfer.Saved) string {
+	h := f.Header
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s is valid.\n\n", path)
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
@@ -69,11 +70,11 @@ func renderSnapshot(path string, f *savedSnapshot) string {
 	if a := h.Access; a != nil {
 		fmt.Fprintf(w, "users\t%d, and %d roles\n", len(a.Users), len(a.Roles))
 	}
-	fmt.Fprintf(w, "size\t%s (%d bytes)\n", bytesize.Format(f.size), f.size)
+	fmt.Fprintf(w, "size\t%s (%d bytes)\n", bytesize.Format(f.Size), f.Size)
 	fmt.Fprintf(w, "taken by\t%s\n", render.OrDash(h.Software))
-	fmt.Fprintf(w, "format\t%s\n", f.format)
+	fmt.Fprintf(w, "format\t%s\n", f.Format)
 	_ = w.Flush() // to a strings.Builder
-	if f.copied {
+	if f.Copied {
 		fmt.Fprintf(&b, "\n%s\n", copiedNote)
 	}
 	return b.String()
@@ -89,8 +90,8 @@ func showTaken(h snapshot.Header) string {
 }
 
 // snapshotJSON always contains every field, and numbers as numbers.
-func snapshotJSON(path string, f *savedSnapshot) (string, error) {
-	h, taken := f.header, ""
+func snapshotJSON(path string, f *transfer.Saved) (string, error) {
+	h, taken := f.Header, ""
 	if !h.Taken.IsZero() {
 		taken = h.Taken.UTC().Format(time.RFC3339Nano)
 	}
@@ -112,10 +113,15 @@ func snapshotJSON(path string, f *savedSnapshot) (string, error) {
 		Roles     int    `json:"roles"`
 		Format    string `json:"format"`
 		Checksum  bool   `json:"checksum"` // false: copied from an etcd data directory
-	}{path, f.size, h.ClusterID, h.Software, taken, h.Revision, h.Compacted, h.Keys, h.Leases, users,
-		roles, f.format, !f.copied}, "", "  ")
+	}{path, f.Size, h.ClusterID, h.Software, taken, h.Revision, h.Compacted, h.Keys, h.Leases, users,
+		roles, f.Format, !f.Copied}, "", "  ")
 	if err != nil {
 		return "", fmt.Errorf("encode: %w", err)
 	}
 	return string(b) + "\n", nil
 }
+
+// copiedNote describes what a copy of etcd's data directory may lack.
+const copiedNote = "It was copied from an etcd data directory. Without that directory's member/wal, " +
+	"its latest changes may be missing, and the copy has no checksum to reveal corruption. " +
+	"Prefer a file from etcdctl snapshot save."

@@ -11,6 +11,7 @@ import (
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/cmd/shimctl/internal/render"
 	"kineshim/internal/cli/termsafe"
+	"kineshim/kineshim/snapshot/transfer"
 )
 
 // saveToStdout writes a snapshot to standard output. It verifies a temporary copy first, so that a
@@ -25,7 +26,7 @@ func saveToStdout(ctx context.Context, a *command.App) error {
 	}
 	defer n.Close()
 	began := time.Now()
-	f, err := unnamedFile()
+	f, err := transfer.TempFile()
 	if err != nil {
 		return err
 	}
@@ -35,7 +36,7 @@ func saveToStdout(ctx context.Context, a *command.App) error {
 		return errors.New("interrupted; nothing was saved")
 	}
 	if err != nil {
-		return fmt.Errorf("nothing was saved: %w", explainFullDisk(err))
+		return fmt.Errorf("nothing was saved: %w", transfer.ExplainFullDisk(err))
 	}
 	// A write to a full pipe can't be interrupted. In that case this goroutine runs until the process
 	// exits.

@@ -20,7 +20,7 @@ import (
 
 	. "kineshim/cmd/shimctl/internal/clitest"
 	"kineshim/cmd/shimctl/internal/exitcode"
-	"kineshim/internal/fsutil"
+	"kineshim/kineshim/snapshot/transfer"
 	"kineshim/proto"
 	"kineshim/testkit/testenv"
 )
@@ -94,29 +94,27 @@ func TestSave_FailureKeepsExistingFile(t *testing.T) {
 // If two saves target one file, the second must not truncate what the first is about to rename.
 func TestSave_RefusesConcurrentSave(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "all.snap")
-	first, err := openPart(path + ".part")
+	err := transfer.WriteWhole(t.Context(), path, func(first *os.File) error {
+		_, err := first.WriteString("verified")
+
+		refusal := transfer.WriteWhole(t.Context(), path, func(*os.File) error { return nil })
+		if refusal == nil || !strings.Contains(refusal.Error(), "another snapshot save") {
+			t.Errorf("the second save: %v; want a refusal", refusal)
+		}
+		return err
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := first.WriteString("verified"); err != nil {
-		t.Fatal(err)
-	}
-	if f, err := openPart(path + ".part"); err == nil || !strings.Contains(err.Error(), "another snapshot save") {
-		t.Errorf("%v, %v", f, err)
-	}
-	if err := fsutil.Rename(path+".part", filepath.Base(path)); err != nil {
-		t.Fatal(err)
-	}
-	if err := first.Close(); err != nil {
-		t.Fatal(err)
-	}
-	second, err := openPart(path + ".part") // a new one
+
+	err = transfer.WriteWhole(t.Context(), path, func(*os.File) error {
+		if b, err := os.ReadFile(path); string(b) != "verified" || err != nil {
+			t.Errorf("during the next save, the file has %q, %v; want the first one's content", b, err)
+		}
+		return nil
+	})
 	if err != nil {
-		t.Fatal(err)
-	}
-	defer second.Close()
-	if b, err := os.ReadFile(path); string(b) != "verified" || err != nil {
-		t.Errorf("%q, %v", b, err)
+		t.Error(err)
 	}
 }
 

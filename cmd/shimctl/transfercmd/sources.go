@@ -13,6 +13,7 @@ import (
 	"kineshim/cmd/shimctl/internal/render"
 	"kineshim/internal/cli/termsafe"
 	"kineshim/kineshim/snapshot/opener"
+	"kineshim/kineshim/snapshot/transfer"
 )
 
 // isStdin reports whether an argument names standard input.
@@ -40,7 +41,7 @@ func openSource(ctx context.Context, a *command.App, name string, snapshotsOnly 
 	show := a.NewProgress("unpacking")
 	defer show.Clear()
 	return opener.Open(ctx, name, opener.Options{
-		Stdin: a.Stdin, TempDir: copyDir(), SnapshotsOnly: snapshotsOnly,
+		Stdin: a.Stdin, TempDir: transfer.TempDir(), SnapshotsOnly: snapshotsOnly,
 		Progress: show.BytesSoFar,
 	})
 }
@@ -60,4 +61,19 @@ func renderNewest(n opener.Newest) string {
 	}
 	return fmt.Sprintf("newest time in the data: %s, %s ago, in %q\n",
 		n.Time.Local().Format(time.DateTime+" MST"), render.Millis(max(0, time.Since(n.Time).Milliseconds())), n.Key)
+}
+
+// findSource returns the source of an import. It doesn't connect.
+func findSource(ctx context.Context, a *command.App, arg string, access transfer.Access) (*transfer.Source, error) {
+	openFile := func(name string) (*opener.Source, error) { return openSource(ctx, a, name, false) }
+	return transfer.FindSource(arg, access, openFile)
+}
+
+// openSnapshot finds and verifies the snapshot that an argument names.
+func openSnapshot(ctx context.Context, a *command.App, name string) (*transfer.Saved, error) {
+	found, err := openSource(ctx, a, name, true)
+	if err != nil {
+		return nil, err
+	}
+	return transfer.OpenSaved(ctx, found)
 }

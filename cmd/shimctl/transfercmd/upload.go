@@ -3,30 +3,27 @@ package transfercmd
 import (
 	"context"
 	"fmt"
-	"io"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"kineshim/cmd/shimctl/internal/client"
 	"kineshim/cmd/shimctl/internal/command"
+	"kineshim/kineshim/snapshot/transfer"
 	"kineshim/proto"
 )
-
-// snapshotWriter writes data in the format that nodes restore. It may be called more than once.
-type snapshotWriter func(context.Context, io.Writer) error
 
 // upload is the step with which every restore and import replaces the cluster's keys.
 type upload struct {
 	restoreOptions
 	outcomes
-	data snapshotWriter
+	data transfer.Data
 	size int64
 }
 
 // run sends the data to the primary, which verifies all of it before it replaces anything. It also
 // returns what it has sent, which includes the switches that were kept.
 func (u upload) run(ctx context.Context, a *command.App, n *client.Node) (
-	r *proto.RestoreResponse, sent snapshotWriter, err error) {
+	r *proto.RestoreResponse, sent transfer.Data, err error) {
 	const unreadable = "read the file: %w; nothing has changed"
 	kv := etcdserverpb.NewKVClient(n.Conn)
 	var kept protection
@@ -35,7 +32,7 @@ func (u upload) run(ctx context.Context, a *command.App, n *client.Node) (
 			return nil, nil, fmt.Errorf(unreadable, err)
 		}
 	}
-	sent = kept.addTo(u.data)
+	sent = u.data.WithKeys(kept.switches)
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -43,7 +40,7 @@ func (u upload) run(ctx context.Context, a *command.App, n *client.Node) (
 	if err != nil {
 		return nil, nil, client.ExplainCallError(n.Address, err)
 	}
-	reader, stop := pipeSnapshot(ctx, sent)
+	reader, stop := sent.Pipe(ctx)
 	defer stop()
 
 	show := a.NewProgress(u.activity)

@@ -16,7 +16,7 @@ var optional = []string{
 	"backup", "databases", "doctor", "k3s", "restarts", "status", "vip", "volumes", "workloads",
 	"postgres/pgproxy", "kineshim/kine",
 	"kineshim/snapshot/opener", "kineshim/snapshot/kinedb", "kineshim/snapshot/etcdlive", "kineshim/snapshot/etcdwal",
-	"kineshim/snapshot/sqlitewal", "kineshim/snapshot/unpack",
+	"kineshim/snapshot/sqlitewal", "kineshim/snapshot/transfer", "kineshim/snapshot/unpack",
 }
 
 func TestCore_LinksNoOptionalPart(t *testing.T) {

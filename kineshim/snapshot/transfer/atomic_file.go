@@ -1,4 +1,4 @@
-package transfercmd
+package transfer
 
 import (
 	"context"

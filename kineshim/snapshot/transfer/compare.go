@@ -1,4 +1,4 @@
-package transfercmd
+package transfer
 
 import (
 	"bytes"
@@ -15,14 +15,12 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"kineshim/cmd/shimctl/internal/client"
-	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/kineshim/snapshot"
 )
 
 const (
-	// comparePage is how many keys are read at once.
-	comparePage = 200
+	// ComparePage is how many keys are read at once.
+	ComparePage = 200
 	// reloadTimeout is the timeout for the primary to load the new data and serve again.
 	reloadTimeout = 5 * time.Minute
 	// requestTimeout is the timeout for one request. A page of the largest objects takes a second.
@@ -33,18 +31,18 @@ const (
 	shownDifferences = 10
 )
 
-// compareImport reads all keys back as they were right after the import, and compares them with the
-// copy, one by one, so concurrent client writes don't matter.
-func compareImport(ctx context.Context, a *command.App, n *client.Node, sent snapshotWriter, revision int64) error {
-	reader, stop := pipeSnapshot(ctx, sent)
+// Compare reads all keys back as they were right after the import, and compares them with the
+// copy, one by one, so concurrent client writes don't matter. It reports its progress in keys.
+func Compare(ctx context.Context, kv etcdserverpb.KVClient, sent Data, revision int64,
+	progress func(done, of int64)) error {
+	reader, stop := sent.Pipe(ctx)
 	defer stop()
 	want, err := snapshot.NewReader(reader)
 	if err != nil {
 		return err
 	}
-	show := a.NewProgress("comparing")
-	defer show.Clear()
-	there := &target{kv: etcdserverpb.NewKVClient(n.Conn), revision: revision, next: []byte{0}}
+
+	there := &target{kv: kv, revision: revision, next: []byte{0}}
 	d := differences{}
 	done, leases := int64(0), map[int64]bool{}
 	for {
@@ -66,13 +64,18 @@ func compareImport(ctx context.Context, a *command.App, n *client.Node, sent sna
 			return notCompared(ctx, err)
 		}
 		done++
-		show.Keys(done, want.Header().Keys)
+		progress(done, want.Header().Keys)
 	}
 	if err := there.rest(ctx, &d); err != nil {
 		return notCompared(ctx, err)
 	}
-	show.Clear()
 	return d.err()
+}
+
+// AwaitLoaded returns once the primary serves again after its keys were replaced.
+func AwaitLoaded(ctx context.Context, kv etcdserverpb.KVClient) error {
+	_, err := (&target{kv: kv, next: []byte{0}}).read(ctx)
+	return err
 }
 
 func notCompared(ctx context.Context, err error) error {
@@ -140,7 +143,7 @@ func (t *target) read(ctx context.Context) (*etcdserverpb.RangeResponse, error) 
 	for {
 		once, done := context.WithTimeout(ctx, requestTimeout)
 		r, err := t.kv.Range(once,
-			&etcdserverpb.RangeRequest{Key: t.next, RangeEnd: []byte{0}, Limit: comparePage, Revision: t.revision},
+			&etcdserverpb.RangeRequest{Key: t.next, RangeEnd: []byte{0}, Limit: ComparePage, Revision: t.revision},
 			grpc.MaxCallRecvMsgSize(math.MaxInt32), grpc.WaitForReady(true))
 		done()
 		if c := status.Code(err); c != codes.Unavailable && c != codes.DeadlineExceeded {
