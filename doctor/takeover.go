@@ -9,24 +9,19 @@ import (
 
 	"kineshim/doctor/finding"
 	"kineshim/doctor/kubecheck"
+	"kineshim/internal/config"
 	"kineshim/internal/health"
-	"kineshim/internal/timers"
+	"kineshim/internal/rootjob"
 )
 
-const (
-	// Checks that haven't passed are repeated every recheckEvery for recheckFor, because most of them only wait
-	// for k3s to start. After that, it is the timer's turn.
-	recheckEvery, recheckFor = 5 * time.Second, 80 * time.Second
-	// roundTimeout is longer than checkTimeout, because nobody waits, and the machine may be busy.
-	roundTimeout = 30 * time.Second
-)
+// roundTimeout is longer than checkTimeout, because nobody waits, and the machine may be busy.
+const roundTimeout = 30 * time.Second
 
 // need is a check whose result belongs in the health report, under the codes that it has summaries for.
 type need struct {
 	summaries map[health.Code]string
 	run       nodeCheck
-	// sparing means that a failure is confirmed, but not polled: devices lock accounts after failed logins, and
-	// a certificate may be due for weeks.
+	// sparing is that of rootjob.Check.
 	sparing bool
 }
 
@@ -36,9 +31,6 @@ var needs = []need{
 	}},
 	{run: ofKubernetes(kubecheck.Server.CheckAddonsIfPodsMove), summaries: map[health.Code]string{
 		health.AddonsNotSpread: "DNS or ingress depends on a single node, as seen by %s.",
-	}},
-	{run: ofKubernetes(kubecheck.Server.HoldPods), sparing: true, summaries: map[health.Code]string{
-		health.PodsNotHeld: "Kubernetes may replace a pod that writes files without proof, as seen by %s.",
 	}},
 	{run: ofKubernetes(kubecheck.Server.CheckK3sStart), summaries: map[health.Code]string{
 		health.SecretsKeyUnshared: "The key for Secrets on %s isn't shared with the other server.",
@@ -68,75 +60,90 @@ func ofKubernetes(check func(kubecheck.Server, context.Context) []finding.Findin
 	return func(n *node, ctx context.Context, p Probes) []finding.Finding { return check(n.kubeServer(p), ctx) }
 }
 
-// Submit hands conditions to the kineshim behind a control socket.
-type Submit func(ctx context.Context, socket string, all health.Report) error
+// Feed runs the checks whose results belong in the health report.
+type Feed struct {
+	// Config is the server's configuration, with its cluster settings.
+	Config config.Node
+	// Running is false while kineshim is stopped, when nothing should be checked.
+	Running bool
 
-// Feed runs the checks of health.ChecksUnit, and submits their results. It submits a pass at once, and
-// anything else when the next attempt has confirmed it. It does nothing while kineshim is stopped.
-func Feed(ctx context.Context, path string, p Probes, submit Submit) error {
-	var pending []attempts
-	for _, one := range needs {
-		pending = append(pending, attempts{need: one})
-	}
-	for began := time.Now(); ; {
-		n, mistakes := inspect(ctx, path, p)
-		switch {
-		case mistakes != nil:
-			return fmt.Errorf("nothing was checked: %s", mistakes[0].Found)
-		case !n.running:
-			return nil
-		case n.statusErr == nil:
-			if err := submit(ctx, n.cfg.ControlSocket, n.attempt(ctx, p, pending)); err != nil {
-				return err
-			}
-		}
-		pending = slices.DeleteFunc(pending, func(a attempts) bool { return a.settled })
-		if len(pending) == 0 || time.Since(began) >= recheckFor || !timers.Sleep(ctx, recheckEvery) {
-			return n.statusErr
-		}
-	}
+	path    string
+	probes  Probes
+	pending []*attempts
+	// inspected is what NewFeed has found, until the first round has used it.
+	inspected *node
 }
 
 // attempts is the progress of one need.
 type attempts struct {
 	need
-	last    health.Report
-	settled bool
+	rootjob.Check
 }
 
-// attempt runs each check once more, and returns the results that are ready to be submitted.
-func (n *node) attempt(ctx context.Context, p Probes, pending []attempts) (ready health.Report) {
+// NewFeed inspects the server with the configuration at path.
+func NewFeed(ctx context.Context, path string, p Probes) (*Feed, error) {
+	f := &Feed{path: path, probes: p}
+	n, err := f.inspect(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	f.inspected = n
+	f.Config = n.cfg
+	f.Running = n.running
+	for _, one := range needs {
+		f.pending = append(f.pending, &attempts{need: one, Sparing: one.sparing})
+	}
+	return f, nil
+}
+
+// Job submits the results.
+func (f *Feed) Job() rootjob.Job { return rootjob.CheckJob(f.round) }
+
+func (f *Feed) inspect(ctx context.Context) (*node, error) {
+	if n := f.inspected; n != nil {
+		f.inspected = nil
+		return n, nil
+	}
+
+	n, mistakes := inspect(ctx, f.path, f.probes)
+	if mistakes != nil {
+		return nil, fmt.Errorf("nothing was checked: %s", mistakes[0].Found)
+	}
+	return n, nil
+}
+
+// round runs each pending check once more, and returns the results that are ready to be submitted.
+func (f *Feed) round(ctx context.Context, _ *rootjob.Daemon) (ready health.Report, settled bool, _ error) {
+	n, err := f.inspect(ctx)
+	if err != nil || !n.running {
+		return nil, true, err
+	}
+	if n.statusErr != nil {
+		return nil, false, n.statusErr
+	}
+
 	ctx, cancel := context.WithTimeout(ctx, max(roundTimeout, n.cfg.Workloads.Fence[n.cfg.Other()].Timeout+time.Second))
 	defer cancel()
+
 	var checks []check
-	for _, a := range pending {
-		checks = append(checks, check{run: func(ctx context.Context) []finding.Finding { return a.run(n, ctx, p) }})
+	for _, a := range f.pending {
+		checks = append(checks, check{run: func(ctx context.Context) []finding.Finding { return a.run(n, ctx, f.probes) }})
 	}
 	for i, found := range runAll(ctx, checks) {
-		ready = append(ready, pending[i].record(n.cfg.Name, found)...)
+		a := f.pending[i]
+		ready = append(ready, a.Record(a.conditions(n.cfg.Name, found))...)
 	}
-	return ready
+
+	f.pending = slices.DeleteFunc(f.pending, (*attempts).Settled)
+	return ready, len(f.pending) == 0, nil
 }
 
-// record returns all of the need's conditions or none, so that one problem turns into another without a gap.
-func (a *attempts) record(self string, found []finding.Finding) health.Report {
-	var now health.Report
-	for code, summary := range a.summaries {
-		now = append(now, conditionOf(health.Fail(code, self, summary, self), found))
+func (n need) conditions(self string, found []finding.Finding) (all health.Report) {
+	for code, summary := range n.summaries {
+		all = append(all, conditionOf(health.Fail(code, self, summary, self), found))
 	}
-	open := now.Where(func(c health.Condition) bool { return c.Status != health.OK })
-	unconfirmed := slices.ContainsFunc(open, func(c health.Condition) bool {
-		return a.last == nil || a.last.Get(c.Code, self).Status != c.Status
-	})
-	a.last = now
-	if unconfirmed {
-		return nil
-	}
-	a.settled = !slices.ContainsFunc(open, func(c health.Condition) bool {
-		sparing := a.sparing || c.Code.Check().Impact == health.Notice // a notice may last for weeks
-		return !c.Fails() || !sparing
-	})
-	return now
+	return all
 }
 
 // conditionOf completes a failure from the findings with its code. Without any, it is a pass or unknown.

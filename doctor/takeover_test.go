@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 	"testing"
-	"testing/synctest"
 
 	"kineshim/doctor/doctortest"
 	"kineshim/internal/health"
@@ -42,26 +41,34 @@ func TestFeed_SubmitsOnlyWhatIsConfirmed(t *testing.T) {
 		"no answer":   {[]string{""}, []health.Status{health.Unknown}},
 	} {
 		n := newNode(t)
-		synctest.Test(t, func(t *testing.T) {
-			p := fakeProbes(n)
-			p.Systemd = &changingSystemd{c.states}
-			got := map[health.Code][]health.Status{}
-			err := Feed(t.Context(), n.path, p, func(_ context.Context, _ string, all health.Report) error {
-				for _, one := range all {
-					got[one.Code] = slices.Compact(append(got[one.Code], one.Status))
-				}
-				return nil
-			})
-			for _, check := range health.Checks {
-				want := []health.Status{health.OK}
-				if check.Code == health.UnitDisabled {
-					want = c.want
-				}
-				if check.Unit == health.ChecksUnit && (err != nil || !slices.Equal(got[check.Code], want)) {
-					t.Errorf("%s: %s was %v, want %v (%v)", name, check.Code, got[check.Code], want, err)
-				}
+		p := fakeProbes(n)
+		p.Systemd = &changingSystemd{c.states}
+		feed, err := NewFeed(t.Context(), n.path, p)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		got := map[health.Code][]health.Status{}
+		for range 4 {
+			ready, _, err := feed.round(t.Context(), nil)
+			if err != nil {
+				t.Fatal(err)
 			}
-		})
+			for _, one := range ready {
+				got[one.Code] = slices.Compact(append(got[one.Code], one.Status))
+			}
+		}
+
+		for _, check := range health.Checks {
+			want := []health.Status{health.OK}
+			if check.Code == health.UnitDisabled {
+				want = c.want
+			}
+			isDoctors := check.Unit == health.ChecksUnit && check.Code != health.PodsNotHeld
+			if isDoctors && !slices.Equal(got[check.Code], want) {
+				t.Errorf("%s: %s was %v, want %v", name, check.Code, got[check.Code], want)
+			}
+		}
 	}
 }
 

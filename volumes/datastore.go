@@ -62,6 +62,20 @@ func LoadCatalog(ctx context.Context, kv etcdserverpb.KVClient) (Catalog, error)
 	return c, nil
 }
 
+// BackedUpClaims returns the UIDs of the claims that have a backup.
+func BackedUpClaims(ctx context.Context, kv etcdserverpb.KVClient) (map[string]bool, error) {
+	catalog, err := LoadCatalog(ctx, kv)
+	if err != nil {
+		return nil, err
+	}
+
+	backedUp := map[string]bool{}
+	for uid, entry := range catalog {
+		backedUp[uid] = entry.Last != nil
+	}
+	return backedUp, nil
+}
+
 // AddJSON is Add for a stored entry.
 func (c Catalog) AddJSON(value []byte) error {
 	var e Entry

@@ -28,6 +28,7 @@ func setUnitState(t *testing.T, properties string) {
 		t.Fatal(err)
 	}
 	t.Setenv("PATH", dir)
+	t.Setenv("BOOT_ID", "1") // as kineshim-restart.service does
 }
 
 func TestScheduled_ReportsUnreachableDaemon(t *testing.T) {

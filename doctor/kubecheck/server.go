@@ -15,7 +15,6 @@ const (
 	DatastoreCheck = "k3s's datastore"
 	K0sCheck       = "k0s's datastore"
 	AddonsCheck    = "DNS and ingress"
-	HoldCheck      = "held pods"
 	VIPCheck       = "virtual addresses"
 )
 

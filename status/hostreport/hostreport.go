@@ -1,5 +1,5 @@
-// Package hostreport brings the results of checks that need root into the daemon's health report. A
-// systemd timer runs each group of checks, which then calls Submit.
+// Package hostreport brings the results of checks that need root into the daemon's health report. The
+// jobs of package rootjob submit them.
 //
 // Results are kept in memory, and expire. The disk has only an empty file for each unit that has ever
 // submitted: the checks of such a unit are unknown without a result, and all others are unsupported.
@@ -15,7 +15,6 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -23,20 +22,6 @@ import (
 	"kineshim/internal/health"
 	pb "kineshim/proto"
 )
-
-// Submit hands conditions to the daemon behind a control socket. The daemon sets their
-// subject. An older release has no use for them, which is no error.
-func Submit(ctx context.Context, conn grpc.ClientConnInterface, validFor time.Duration, all ...health.Condition) error {
-	request := &pb.SubmitConditionsRequest{
-		Conditions: pb.Conditions(health.Report(all).Sanitized()),
-		ValidMs:    validFor.Milliseconds(),
-	}
-	_, err := pb.NewHostChecksControlClient(conn).Submit(ctx, request)
-	if err != nil && status.Code(err) != codes.Unimplemented {
-		return fmt.Errorf("submit the results to kineshim: %w", err)
-	}
-	return nil
-}
 
 // Store has the submitted results. It is safe for concurrent use.
 type Store struct {

@@ -21,10 +21,10 @@ import (
 )
 
 const (
-	// No pull starts later than startWindow after the first, so that a run ends within RunTimeout.
+	// No pull starts later than startWindow after the first, so that a run ends within runTimeout.
 	startWindow = 10 * time.Minute
 	pullTimeout = 30 * time.Minute
-	RunTimeout  = startWindow + pullTimeout + time.Minute
+	runTimeout  = startWindow + pullTimeout + time.Minute
 
 	// Pulls leave the disk gcMarginPercent below the level at which the kubelet deletes images. They also
 	// leave minFreePercent and minFreeBytes, which is at least twice the datastore's mark for a nearly full disk.
@@ -53,12 +53,12 @@ type puller struct {
 	backOff      bool
 }
 
-// Pull pulls what the local server lacks, one image at a time. It returns a line for each image that is
-// still missing. With backOff, it doesn't repeat recent attempts. backedUp has the UIDs of the claims
+// pullMissing pulls what the local server lacks, one image at a time. It returns a line for each image that
+// is still missing. With backOff, it doesn't repeat recent attempts. backedUp has the UIDs of the claims
 // that have a backup.
-func Pull(ctx context.Context, admin *kube.Client, server string, backedUp map[string]bool,
+func pullMissing(ctx context.Context, admin *kube.Client, server string, backedUp map[string]bool,
 	backOff bool) (missing []string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, RunTimeout)
+	ctx, cancel := context.WithTimeout(ctx, runTimeout)
 	defer cancel()
 	cluster, err := workloads.Snapshot(ctx, admin)
 	if err != nil {

@@ -16,7 +16,6 @@ import (
 	"kineshim/backup/backupflags"
 	"kineshim/backup/catalog"
 	"kineshim/backup/replay"
-	"kineshim/cmd/shimctl/configcmd"
 	"kineshim/cmd/shimctl/internal/client"
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
@@ -252,7 +251,7 @@ func clusterBackup(ctx context.Context, a *command.App, b *openedBackup,
 			return cfg, err
 		}
 	}
-	cfg, err = configcmd.BackupSettings(ctx, a, b.node, d)
+	cfg, err = d.NodeSettings(ctx, a.Daemon(b.node))
 	if err == nil && (cfg.Backup.To == "" || cfg.BackupKeyFile == "") {
 		err = errors.New("this cluster has no backup: run shimctl backup setup DESTINATION")
 	}

@@ -80,7 +80,7 @@ credentials, and after rotating k3s's token; it keeps the key.`,
 }
 
 func configureBackup(ctx context.Context, a *command.App, n *client.Node, o backupSetupOptions) error {
-	cfg, err := configcmd.BackupSettings(ctx, a, n, &o.Destination)
+	cfg, err := o.NodeSettings(ctx, a.Daemon(n))
 	if err != nil {
 		return err
 	}

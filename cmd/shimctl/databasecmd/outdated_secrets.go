@@ -16,11 +16,11 @@ import (
 	core "k8s.io/api/core/v1"
 
 	"kineshim/cmd/shimctl/internal/client"
-	"kineshim/cmd/shimctl/workloadscmd"
 	"kineshim/k3s/k3sdata"
 	"kineshim/proto"
 	"kineshim/workloads/kube"
 	"kineshim/workloads/kubeconfig"
+	"kineshim/workloads/setup"
 )
 
 // secretsTimeout limits how long the check of the Secrets delays another command.
@@ -128,7 +128,7 @@ func readSecrets(ctx context.Context, n *client.Node) ([]core.Secret, error) {
 		return all, nil
 	}
 
-	admin, _, err := workloadscmd.AdminOf(ctx, n, kubeconfig.K3sAdmin)
+	admin, _, err := setup.Admin(ctx, etcdserverpb.NewKVClient(n.Conn), kubeconfig.K3sAdmin)
 	if err != nil {
 		return nil, err
 	}

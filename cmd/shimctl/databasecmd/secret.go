@@ -7,15 +7,16 @@ import (
 	"path"
 	"strings"
 
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	core "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"kineshim/cmd/shimctl/internal/client"
-	"kineshim/cmd/shimctl/workloadscmd"
 	"kineshim/proto"
 	"kineshim/workloads/kube"
+	"kineshim/workloads/setup"
 )
 
 // databaseAnnotation marks a Secret as written by create, and names its database.
@@ -49,7 +50,7 @@ func (s *secret) Set(value string) error {
 
 // prepare connects to Kubernetes, and checks that the Secret may be written for the database.
 func (s *secret) prepare(ctx context.Context, n *client.Node, database string) (err error) {
-	if s.admin, _, err = workloadscmd.AdminOf(ctx, n, s.kubeconfig); err != nil {
+	if s.admin, _, err = setup.Admin(ctx, etcdserverpb.NewKVClient(n.Conn), s.kubeconfig); err != nil {
 		return err
 	}
 	_, err = kube.Get[core.Namespace](ctx, s.admin, namespaces, s.namespace)

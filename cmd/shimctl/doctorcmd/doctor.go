@@ -15,7 +15,6 @@ import (
 	"slices"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -26,10 +25,9 @@ import (
 	"kineshim/doctor"
 	"kineshim/doctor/finding"
 	"kineshim/internal/config"
-	"kineshim/internal/health"
 	"kineshim/internal/version"
 	"kineshim/proto"
-	"kineshim/status/hostreport"
+	"kineshim/workloads/hold"
 )
 
 // NewDoctor returns the command doctor.
@@ -66,17 +64,11 @@ func runDoctor(ctx context.Context, a *command.App, path string, format command.
 		return err
 	}
 	a.DropCredentials() // doctor checks this machine
-	probes, done := doctor.Local()
+	probes, done := localProbes(a)
 	defer done()
-	probes.Version = version.Version
-	probes.StatusOf = func(ctx context.Context, socket string) (*proto.StatusResponse, error) {
-		return statusOf(ctx, a, socket)
-	}
-	probes.KeysOf = func(ctx context.Context, socket string) (etcdserverpb.KVClient, func(), error) {
-		return keysOf(ctx, a, socket)
-	}
+
 	if submit {
-		return feed(ctx, a, path, probes)
+		return runJobs(ctx, a, path, probes)
 	}
 	r := doctor.Run(ctx, path, probes)
 	if ctx.Err() != nil {
@@ -85,33 +77,28 @@ func runDoctor(ctx context.Context, a *command.App, path string, format command.
 	return ShowReport(a.Stdout, r, format)
 }
 
-const (
-	// resultsValidFor allows for the timer's interval and two slow runs.
-	resultsValidFor = 5 * time.Minute
-	submitTimeout   = 10 * time.Second
-)
-
-func feed(ctx context.Context, a *command.App, path string, probes doctor.Probes) error {
-	var copyErr error // it must not stop the checks
-	err := doctor.Feed(ctx, path, probes, func(ctx context.Context, socket string, all health.Report) error {
-		ctx, cancel := context.WithTimeout(ctx, submitTimeout)
-		defer cancel()
-		n, err := a.Ask(ctx, socket)
-		if err != nil {
-			return err
-		}
-		defer n.Close()
-
-		err = hostreport.Submit(ctx, n.Conn, resultsValidFor, all...)
-		if n.Status.GetBackup() != nil {
-			_, copyErr = backupconfig.SubmitHostFiles(ctx, n.Conn)
-		}
-		return err
-	})
-	if ctx.Err() != nil { // its unit stops with kineshim's, which is no failure
-		return nil
+func localProbes(a *command.App) (probes doctor.Probes, done func()) {
+	probes, done = doctor.Local()
+	probes.Root = "/"
+	probes.Version = version.Version
+	probes.StatusOf = func(ctx context.Context, socket string) (*proto.StatusResponse, error) {
+		return statusOf(ctx, a, socket)
 	}
-	return errors.Join(err, copyErr)
+	probes.KeysOf = func(ctx context.Context, socket string) (etcdserverpb.KVClient, func(), error) {
+		return keysOf(ctx, a, socket)
+	}
+	return probes, done
+}
+
+// runJobs does the work of kineshim-checks.service.
+func runJobs(ctx context.Context, a *command.App, path string, probes doctor.Probes) error {
+	feed, err := doctor.NewFeed(ctx, path, probes)
+	if err != nil || !feed.Running {
+		return err
+	}
+
+	a.Sockets = []string{feed.Config.ControlSocket} // with --socket, that may be another cluster than k3s's
+	return a.RunJobs(ctx, feed.Job(), hold.Job(feed.Config, probes.Root), backupconfig.HostFilesJob())
 }
 
 // ShowReport prints the report. The returned error has the exit code.

@@ -2,13 +2,17 @@ package doctorcmd
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"google.golang.org/grpc"
 
 	. "kineshim/cmd/shimctl/internal/clitest"
 	"kineshim/cmd/shimctl/internal/command"
@@ -16,6 +20,7 @@ import (
 	"kineshim/doctor/finding"
 	"kineshim/internal/health"
 	"kineshim/proto"
+	"kineshim/status/hostreport"
 )
 
 var shimctl = ShimctlWith(NewDoctor)
@@ -105,19 +110,58 @@ func TestDoctor_RequiresConfiguration(t *testing.T) {
 	shimctl.Invoke(t, nil, "", "doctor", "now").Expect(t, exitcode.Usage, "stderr: now")
 }
 
-// Runs the whole command on this machine, which has no cluster but a kineshim that responds.
-func TestDoctor_QueriesRunningNode(t *testing.T) {
-	dir := t.TempDir()
-	path := filepath.Join(dir, "kineshim.yaml")
+func writeConfig(t *testing.T, dir, more string) (path string) {
+	path = filepath.Join(dir, "kineshim.yaml")
 	if err := os.WriteFile(path, []byte(`node: a
 data_dir: `+dir+`
 members:
   a: {raft: 127.0.0.1:1, peer: 127.0.0.1:2, postgres: 127.0.0.1:3}
   b: {raft: 127.0.0.1:4, peer: 127.0.0.1:5, postgres: 127.0.0.1:6}
   w: {raft: 127.0.0.1:7}
-`), 0o600); err != nil {
+`+more), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	return path
+}
+
+// enabledUnits is a systemd whose units are all enabled, but stopped.
+type enabledUnits struct{}
+
+func (enabledUnits) Show(context.Context, string) (map[string]string, error) {
+	return map[string]string{"LoadState": "loaded", "UnitFileState": "enabled", "ActiveState": "inactive"}, nil
+}
+
+// The daemon calls a server unhealthy if the unit leaves out one of its checks.
+func TestSubmit_CoversAllChecksOfUnit(t *testing.T) {
+	dir := t.TempDir()
+	store := hostreport.Open("a", dir)
+	running := Serve(t, &FakeNode{OnStatus: Always(Paired())}, new(FakeDatastore).Register,
+		func(g *grpc.Server) { proto.RegisterHostChecksControlServer(g, store) })
+
+	for _, socket := range []string{DeadSocket(t), running} {
+		a := command.NewApp(nil, io.Discard, io.Discard)
+		a.Timeout = time.Minute
+		probes, done := localProbes(a)
+		defer done()
+		probes.Root = dir
+		probes.Systemd = enabledUnits{}
+
+		if err := runJobs(t.Context(), a, writeConfig(t, dir, "control_socket: "+socket), probes); err != nil {
+			t.Errorf("runJobs() with %s = %v, want nil", socket, err)
+		}
+	}
+
+	for _, c := range store.Conditions() {
+		if c.Code.Check().Unit == health.ChecksUnit && c.Status != health.OK {
+			t.Errorf("got %+v, want a pass", c)
+		}
+	}
+}
+
+// Runs the whole command on this machine, which has no cluster but a kineshim that responds.
+func TestDoctor_QueriesRunningNode(t *testing.T) {
+	dir := t.TempDir()
+	path := writeConfig(t, dir, "")
 	s := Serve(t, &FakeNode{OnStatus: Always(Variant(Paired, func(st *proto.StatusResponse) { st.Version = "v0.0" }))})
 	shimctl.Invoke(t, []string{s}, "", "doctor", "--config", path).Expect(t, exitcode.Failed,
 		"this node isn't in a cluster yet", "on the first data node, once, as root: kineshim init",

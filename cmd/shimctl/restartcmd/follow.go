@@ -10,45 +10,18 @@ import (
 
 	"kineshim/cmd/shimctl/internal/console"
 	"kineshim/cmd/shimctl/internal/render"
-	"kineshim/internal/health"
 	"kineshim/internal/timers"
 	"kineshim/restarts"
-	"kineshim/status/checks"
+	"kineshim/restarts/machine"
 )
-
-// settleFor is how long a new request waits for health, as just after a restart of the witness.
-const settleFor = 30 * time.Second
-
-// awaitHealthy leaves the reasons to its error, because they can be long. A dry run doesn't wait
-// for the end of a lasting fault.
-func (s *server) awaitHealthy(ctx context.Context, q restarts.Request, dryRun bool) error {
-	began := time.Now()
-	err := s.RequireHealthy(ctx, q.Ignores)
-	if err == nil {
-		return nil
-	}
-	if dryRun && slices.ContainsFunc(checks.Report(s.status), isLastingFault) {
-		return err
-	}
-
-	fmt.Fprintf(s.app.Stdout, "Waiting up to %v for the cluster to become healthy.\n", settleFor)
-	for err != nil && time.Since(began) <= settleFor && timers.Sleep(ctx, stepEvery) {
-		err = s.RequireHealthy(ctx, q.Ignores)
-	}
-	return err
-}
-
-func isLastingFault(c health.Condition) bool {
-	return c.Fails() && c.Impact.Rank() >= health.NotArmed.Rank() && c.Age > settleFor
-}
 
 // follow shows the progress of a request until it ends. Without an ID, it takes the latest one.
 func (s *server) follow(ctx context.Context, id string) error {
 	report := console.WaitReport{Out: s.app.Stdout, Began: time.Now()}
 	shown := restarts.Request{ID: id, Patience: defaultWait}
 
-	for lastRead := time.Now(); ctx.Err() == nil; timers.Sleep(ctx, stepEvery) {
-		q, err := s.load(ctx)
+	for lastRead := time.Now(); ctx.Err() == nil; timers.Sleep(ctx, machine.StepEvery) {
+		q, err := s.LoadRequest(ctx)
 		switch {
 		case err != nil && time.Since(lastRead) > shown.Patience:
 			return err
@@ -76,13 +49,6 @@ func (s *server) follow(ctx context.Context, id string) error {
 		report.Show(q.Progress(), time.Now())
 	}
 	return errors.New("interrupted, but the rolling restart continues. To end it: " + restarts.CancelCommand)
-}
-
-func (s *server) load(ctx context.Context) (restarts.Request, error) {
-	if err := s.refresh(ctx); err != nil {
-		return restarts.Request{}, err
-	}
-	return s.store().Load(ctx)
 }
 
 func (s *server) printChanges(before, now restarts.Request) {

@@ -1,13 +1,10 @@
-// Package restartcmd has the commands shimctl maintenance restart and window, and connects package
-// restarts to this server.
+// Package restartcmd has the commands shimctl maintenance restart and window.
 package restartcmd
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
-	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -15,9 +12,9 @@ import (
 	"kineshim/cmd/shimctl/internal/client"
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
-	"kineshim/internal/health"
-	"kineshim/internal/process/service"
+	"kineshim/internal/rootjob"
 	"kineshim/restarts"
+	"kineshim/restarts/machine"
 )
 
 const (
@@ -27,9 +24,9 @@ const (
 )
 
 type options struct {
-	k3s, reboot, dryRun, yes  bool
-	cancel, follow, scheduled bool
-	wait                      time.Duration
+	k3s, reboot, dryRun, yes bool
+	cancel, follow           bool
+	wait                     time.Duration
 }
 
 func (o options) action() restarts.Action {
@@ -73,7 +70,8 @@ Exit codes: 0 both servers are back; 5 it can't begin now; 1 it has stopped, or 
 	flags.DurationVar(&o.wait, "wait", defaultWait, "timeout for a healthy cluster, before and after each turn")
 	flags.BoolVar(&o.cancel, "cancel", false, "let no further server begin, and end the alarm of a run that has stopped")
 	flags.BoolVar(&o.follow, "follow", false, "only show the progress or the result of the latest run")
-	flags.BoolVar(&o.scheduled, "scheduled", false, "for the timer: take this server's turn, and watch the update window")
+	a.AddScheduled(cmd, "take this server's turn, and watch the update window",
+		func() (rootjob.Job, error) { return newMachine(a).Job() })
 	for _, ofNewRun := range []string{"k3s", "reboot", "dry-run", "wait"} {
 		cmd.MarkFlagsMutuallyExclusive(ofNewRun, "cancel", "follow", "scheduled")
 	}
@@ -84,15 +82,12 @@ func (o options) run(ctx context.Context, a *command.App) error {
 	if o.wait < minWait {
 		return exitcode.Errorf(exitcode.Usage, "--wait=%v must be at least %v", o.wait, minWait)
 	}
-	if o.scheduled && !a.IsRemote() {
-		return a.RunScheduled(ctx, func(*client.Node) error { return runScheduled(ctx, a) })
-	}
 
 	s, err := open(ctx, a)
 	if err != nil {
 		return err
 	}
-	defer s.close()
+	defer s.Close()
 
 	switch {
 	case o.cancel:
@@ -104,21 +99,18 @@ func (o options) run(ctx context.Context, a *command.App) error {
 }
 
 func (s *server) request(ctx context.Context, o options) error {
-	if os.Geteuid() != 0 {
-		return errors.New("this command needs root: run it with sudo")
-	}
-	if !service.UnitKnown(ctx, health.RestartUnit) {
-		return fmt.Errorf("systemd has no %s.service: install the package, or restart each server yourself, "+
-			"with shimctl wait before each", health.RestartUnit)
+	if err := machine.RequireJob(ctx); err != nil {
+		return err
 	}
 
-	q, err := s.newRequest(ctx, o)
+	newRequest := func() (restarts.Request, error) { return s.NewRequest(ctx, client.Operator(), o.action(), o.wait) }
+	q, err := newRequest()
 	if err != nil {
 		return err
 	}
 	s.printPlan(ctx, q)
 
-	if err := s.requireReady(ctx, q, o.dryRun); err != nil {
+	if err := s.RequireReady(ctx, q, o.dryRun, s.app.Stdout); err != nil {
 		return exitcode.Errorf(exitcode.Unsafe, "it can't begin now: %w", err)
 	}
 	if o.dryRun {
@@ -131,10 +123,10 @@ func (s *server) request(ctx context.Context, o options) error {
 		}
 	}
 
-	if q, err = s.newRequest(ctx, o); err != nil { // a server may have returned during the wait or the question
+	if q, err = newRequest(); err != nil { // a server may have returned during the wait or the question
 		return err
 	}
-	switch err := s.store().Submit(ctx, q); {
+	switch err := s.Store().Submit(ctx, q); {
 	case errors.Is(err, restarts.ErrInProgress):
 		return &exitcode.Error{Code: exitcode.Unsafe, Err: err}
 	case err != nil:
@@ -147,30 +139,24 @@ func (s *server) request(ctx context.Context, o options) error {
 	return s.follow(ctx, q.ID)
 }
 
-func (s *server) newRequest(ctx context.Context, o options) (restarts.Request, error) {
-	view, err := s.View(ctx)
-	return restarts.NewRequest(rand.Text(), client.Operator(), o.action(), o.wait, view), err
-}
+func (s *server) printPlan(ctx context.Context, q restarts.Request) {
+	out := s.app.Stdout
+	for i, t := range q.Turns {
+		role := []string{"standby", "primary"}[i]
+		fmt.Fprintf(out, "%d. %s, the %s: %s\n", i+1, t.Server, role, t.Action.Verb())
+		for _, line := range s.Effects(ctx, q, i) {
+			fmt.Fprintln(out, "   "+line)
+		}
+	}
 
-// requireReady spares the operator a request that could only wait. Each server checks again for itself.
-func (s *server) requireReady(ctx context.Context, q restarts.Request, dryRun bool) error {
-	if err := s.store().RequireIdle(ctx); err != nil {
-		return err
+	if q.Turns[0].Action != restarts.Reboot {
+		fmt.Fprintln(out, "No application stops.")
 	}
-	if err := s.RequireQuiet(ctx); err != nil {
-		return err
-	}
-	if err := s.RequireStartable(ctx, q.Turns[0].Action); err != nil {
-		return err
-	}
-	if err := s.RequireUninhibited(ctx, q.Turns[0].Action); err != nil {
-		return err
-	}
-	return s.awaitHealthy(ctx, q, dryRun)
+	fmt.Fprintln(out, "The primary switches over first, so clients of its address and databases must reconnect.")
 }
 
 func (s *server) cancel(ctx context.Context) error {
-	q, err := s.store().Cancel(ctx, client.Operator())
+	q, err := s.Store().Cancel(ctx, client.Operator())
 	if err != nil {
 		return err
 	}
@@ -188,11 +174,4 @@ func (s *server) cancel(ctx context.Context) error {
 		fmt.Fprintln(s.app.Stdout, "No rolling restart is in progress.")
 	}
 	return nil
-}
-
-// triggerJob saves the wait for this server's timer.
-func (s *server) triggerJob(ctx context.Context) {
-	if err := service.TriggerUnit(ctx, health.RestartUnit); err != nil {
-		fmt.Fprintln(s.app.Stderr, "warning:", err)
-	}
 }

@@ -12,6 +12,7 @@ import (
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/internal/cli/textinput"
 	"kineshim/restarts"
+	"kineshim/restarts/machine"
 )
 
 // NewWindow returns the command maintenance window.
@@ -23,7 +24,7 @@ func NewWindow(a *command.App) *cobra.Command {
 most once, if an update has replaced files or k3s's certificates are due. The alarms for those wait until
 the window has passed. It installs nothing.
 
-A server is also rebooted for ` + rebootRequiredFile + `, if root has created ` + restarts.AllowRebootFile + `
+A server is also rebooted for ` + machine.RebootRequiredFile + `, if root has created ` + restarts.AllowRebootFile + `
 on it.`,
 		Example: `  sudo shimctl maintenance window Sunday 03:00-05:00 Europe/Berlin
   sudo shimctl maintenance window daily 23:30-01:00 UTC
@@ -51,11 +52,11 @@ func runWindow(ctx context.Context, a *command.App, text string) (err error) {
 	if err != nil {
 		return err
 	}
-	defer s.close()
+	defer s.Close()
 
 	if text == "" {
-		window, err = restarts.LoadWindow(ctx, s.store().KV)
-	} else if err = restarts.SetWindow(ctx, s.store().KV, window); err == nil {
+		window, err = restarts.LoadWindow(ctx, s.KV())
+	} else if err = restarts.SetWindow(ctx, s.KV(), window); err == nil {
 		s.triggerJob(ctx)
 	}
 	if err != nil {

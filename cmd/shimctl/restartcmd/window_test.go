@@ -1,6 +1,8 @@
 package restartcmd
 
 import (
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -10,8 +12,13 @@ import (
 )
 
 func TestWindow_AsTypedInAShell(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "systemctl"), []byte("#!/bin/sh\n"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", dir)
+
 	keys := new(clitest.FakeDatastore)
-	newServer(t, keys) // for its systemctl
 	socket := clitest.Serve(t, &clitest.FakeNode{OnStatus: clitest.Always(clitest.Current())}, keys.Register)
 
 	const berlin = "Sunday 03:00-05:00 Europe/Berlin"

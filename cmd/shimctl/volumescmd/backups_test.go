@@ -21,6 +21,7 @@ import (
 	"kineshim/testkit/k3stest"
 	"kineshim/testkit/testenv"
 	"kineshim/volumes"
+	"kineshim/volumes/local"
 	"kineshim/volumes/restore"
 )
 
@@ -40,14 +41,14 @@ func TestBackups_ListsTimesThatSelectThem(t *testing.T) {
 		{ID: "b2", Claim: s.backup.Claim, Time: now.Add(-time.Second)},
 		{ID: "b1", Namespace: "shop", Name: "data", UID: "uid0", Time: now.Add(-time.Hour)},
 	}
-	rows, err := session.backupRows(t.Context(), stored, nil)
+	rows, err := session.BackupRows(t.Context(), stored, nil)
 	k3stest.Must(t, err)
 	var table strings.Builder
 	k3stest.Must(t, writeBackups(&table, rows))
 
 	lines := strings.Split(table.String(), "\n")[1:]
 	gap := regexp.MustCompile(`  +`)
-	for i, want := range []claimState{claimRecreated, claimCurrent, claimCurrent, claimDeleted} {
+	for i, want := range []local.ClaimState{local.ClaimRecreated, local.ClaimCurrent, local.ClaimCurrent, local.ClaimDeleted} {
 		cells := gap.Split(lines[i], -1)
 		at, err := catalog.ParseTime(cells[1], now)
 		k3stest.Must(t, err)
@@ -59,7 +60,7 @@ func TestBackups_ListsTimesThatSelectThem(t *testing.T) {
 	}
 
 	for ref, want := range map[string]int{"shop/data": 3, "shop/wiki": 1, "shop/typo": 0} {
-		rows, err := session.backupRows(t.Context(), stored, []string{ref})
+		rows, err := session.BackupRows(t.Context(), stored, []string{ref})
 		if len(rows) != want || (err != nil) != (want == 0) {
 			t.Errorf("backupRows(%s) = %v, %v; want %d rows, or an error instead of none", ref, rows, err, want)
 		}
@@ -104,7 +105,7 @@ func TestBackups_ListsRepositoryUntilResticForgets(t *testing.T) {
 
 	list := "backups --from " + hostRoot + "/nas --recovery-key-file " + hostRoot + "/key"
 	table := s.run("", list+" shop/wiki")
-	table.Expect(t, exitcode.OK, claimNotes[claimDeleted])
+	table.Expect(t, exitcode.OK, claimNotes[local.ClaimDeleted])
 
 	restic("forget", regexp.MustCompile(`[0-9a-f]{8}`).FindString(table.Stdout))
 	s.run("", list+" shop/wiki").Expect(t, exitcode.Failed, "stderr: no backup")

@@ -95,7 +95,7 @@ func TestGuard_FirstStartTimesOutWithoutDaemon(t *testing.T) {
 		began := time.Now()
 		code := shimctl.Run(t.Context(), WithSockets([]string{s.socket}, []string{"volumes", "guard"}), nil, &out, &out)
 
-		waited, want := time.Since(began), daemonAttempts*time.Second
+		waited, want := time.Since(began), 2*time.Minute
 		if code != exitcode.Failed || waited != want {
 			t.Errorf("exit code %d after %v, want %d after %v\n%s", code, waited, exitcode.Failed, want, &out)
 		}

@@ -2,13 +2,11 @@ package volumescmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/spf13/cobra"
 
-	"kineshim/backup/backupflags"
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/internal/bytesize"
 	"kineshim/volumes"
@@ -37,7 +35,7 @@ func (s *session) move(ctx context.Context, q restore.Request, yes bool) error {
 	outliveTerminal()
 
 	// A snapshot's size without holes is the lower estimate. The space is checked again later.
-	r := s.restorer(restore.Extractor{Incremental: true})
+	r := s.mover(restore.Extractor{Incremental: true})
 	p, err := r.Plan(ctx, q)
 	if err != nil {
 		return err
@@ -46,27 +44,24 @@ func (s *session) move(ctx context.Context, q restore.Request, yes bool) error {
 		return s.carryOut(ctx, r, p, yes)
 	}
 
-	on, err := s.enabled(ctx)
-	if err != nil {
-		return err
-	}
-	if !on {
-		return errors.New("a move takes the files through the destination of the volumes' backups: " +
-			"first run sudo shimctl backup setup --volumes")
-	}
-
-	stored, err := s.readBackups(ctx, &backupflags.Destination{})
+	stored, err := s.OpenForMove(ctx)
 	if err != nil {
 		return err
 	}
 	defer stored.Close()
 
-	r = s.restorer(stored.extractor())
+	r = s.mover(stored.Extractor())
 	if !r.Incremental {
 		p.Notes = append(p.Notes, "this server's restic is older than 0.17, so each application is DOWN FOR ITS WHOLE "+
 			"DOWNLOAD. A newer one downloads while the pods still run: see https://restic.net")
 	}
 	return s.carryOut(ctx, r, p, yes)
+}
+
+func (s *session) mover(x restore.Extractor) restore.Restorer {
+	r := s.Restorer(x)
+	r.BackUp = s.backUpAll
+	return r
 }
 
 func describeMove(app restore.Application, here string) string {

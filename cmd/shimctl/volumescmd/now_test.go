@@ -18,8 +18,13 @@ func TestBackUpNow_SaysWhatItSkips(t *testing.T) {
 
 	for wanted, want := range map[bool]string{false: "add --volumes", true: "Skipped the volumes on node1: shop/data"} {
 		now := ShimctlWith(func(a *command.App) *cobra.Command {
-			return &cobra.Command{Use: "now", RunE: withNode(a, func(ctx context.Context, s *session, _ []string) error {
-				return BackUpNow(ctx, a, s.node, wanted)
+			return &cobra.Command{Use: "now", RunE: command.Run(func(ctx context.Context, _ []string) error {
+				n, err := a.Open(ctx)
+				if err != nil {
+					return err
+				}
+				defer n.Close()
+				return BackUpNow(ctx, a, n, wanted)
 			})}
 		})
 		if got := now.Invoke(t, []string{s.socket}, "", "now"); !strings.Contains(got.Stdout, want) {

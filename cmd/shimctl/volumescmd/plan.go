@@ -10,14 +10,11 @@ import (
 	"time"
 
 	"kineshim/backup/catalog"
-	"kineshim/cmd/shimctl/internal/console"
 	"kineshim/cmd/shimctl/internal/render"
 	"kineshim/internal/bytesize"
 	"kineshim/internal/process/service"
 	"kineshim/volumes"
-	"kineshim/volumes/kept"
 	"kineshim/volumes/restore"
-	"kineshim/volumes/transfer"
 )
 
 // phrases confirm the operations.
@@ -40,34 +37,14 @@ func selectClaims(q *restore.Request, args []string) error {
 	return nil
 }
 
-func (s *session) restorer(x restore.Extractor) restore.Restorer {
-	uploading := s.app.NewProgress("uploading")
-	x.Out = belowProgress{s.app.Stdout, uploading}
-	x.Kept = kept.In(stateDir())
-	return restore.Restorer{Extractor: x, Host: s.host, Kube: s.kube, KV: s.kv, RequireOff: s.requireOff,
-		Poll: transfer.DefaultPoll, Uploading: uploading.BytesSoFar, BackUp: s.backUpAll,
-		HeartbeatEvery: volumes.HeartbeatEvery, ReadyTimeout: volumes.ReadyTimeout}
-}
-
-// belowProgress clears a line of progress before it writes.
-type belowProgress struct {
-	out      io.Writer
-	progress *console.Progress
-}
-
-func (w belowProgress) Write(text []byte) (int, error) {
-	w.progress.Clear()
-	return w.out.Write(text)
-}
-
 // carryOut shows a plan, asks, and runs it. It fails unless all selected applications are done.
 func (s *session) carryOut(ctx context.Context, r restore.Restorer, p *restore.Plan, yes bool) error {
-	writePlan(s.app.Stdout, p, s.host.Server)
+	writePlan(s.Stdout, p, s.Host.Server)
 	if len(p.Applications) == 0 {
 		return p.Refused
 	}
 	if p.Refused != nil {
-		fmt.Fprintf(s.app.Stdout, "Some applications are LEFT OUT:\n%v\n", p.Refused)
+		fmt.Fprintf(s.Stdout, "Some applications are LEFT OUT:\n%v\n", p.Refused)
 	}
 
 	if !yes {
@@ -75,11 +52,7 @@ func (s *session) carryOut(ctx context.Context, r restore.Restorer, p *restore.P
 			return err
 		}
 	}
-
-	err := r.Run(ctx, p)
-	s.refresh(ctx)
-	s.refreshForecast(ctx)
-	return errors.Join(err, p.Refused)
+	return s.Run(ctx, r, p)
 }
 
 func writePlan(out io.Writer, p *restore.Plan, here string) {

@@ -3,6 +3,7 @@ package volumescmd
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/internal/health"
@@ -24,7 +25,7 @@ func TestRelease_WithdrawsTheForecast(t *testing.T) {
 	earlier := health.Pass(health.VolumeRecoveryUnready, "")
 	earlier.Recoveries = []health.Recovery{{Application: "shop/notes"}}
 	_, err := s.checks.Submit(t.Context(), &proto.SubmitConditionsRequest{
-		Conditions: proto.Conditions(health.Report{earlier}), ValidMs: validFor.Milliseconds(),
+		Conditions: proto.Conditions(health.Report{earlier}), ValidMs: time.Hour.Milliseconds(),
 	})
 	k3stest.Must(t, err)
 

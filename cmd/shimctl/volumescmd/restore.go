@@ -12,13 +12,11 @@ import (
 
 	"kineshim/backup/backupflags"
 	"kineshim/backup/catalog"
-	"kineshim/cmd/shimctl/internal/client"
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/internal/config"
 	"kineshim/internal/process/service"
 	"kineshim/k3s/k3ssetup"
-	"kineshim/proto"
 	"kineshim/volumes"
 	"kineshim/volumes/restore"
 )
@@ -96,23 +94,23 @@ func (o *restoreOptions) run(ctx context.Context, s *session, _ []string) error 
 		outliveTerminal()
 	}
 
-	stored, err := s.readBackups(ctx, &o.from)
+	stored, err := s.OpenStored(ctx, &o.from)
 	if err != nil {
 		return err
 	}
 	defer stored.Close()
 
-	x := stored.extractor()
+	x := stored.Extractor()
 	x.AllowDamaged = o.allowPartial
 	if o.to != "" {
-		return o.extractOnly(ctx, x, stored.all)
+		return o.extractOnly(ctx, x, stored.All)
 	}
 
-	if err := s.findK3s(); err != nil {
+	if err := s.FindK3s(); err != nil {
 		return err
 	}
-	r := s.restorer(x)
-	r.Backups = stored.all
+	r := s.Restorer(x)
+	r.Backups = stored.All
 	return s.restore(ctx, r, o.Request, o.yes)
 }
 
@@ -159,7 +157,7 @@ its pods. Its next backup supersedes the earlier ones, which then expire.`,
 		RunE: withSession(a, func(ctx context.Context, s *session, args []string) error {
 			outliveTerminal()
 			q := restore.Request{Operation: volumes.Release, Claims: args}
-			return s.restore(ctx, s.restorer(restore.Extractor{}), q, yes)
+			return s.restore(ctx, s.Restorer(restore.Extractor{}), q, yes)
 		}),
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation")
@@ -172,25 +170,4 @@ func (s *session) restore(ctx context.Context, r restore.Restorer, q restore.Req
 		return err
 	}
 	return s.carryOut(ctx, r, p, yes)
-}
-
-func (s *session) requireOff(ctx context.Context, node string) error {
-	ctx, cancel := context.WithTimeout(ctx, s.app.Timeout)
-	defer cancel()
-	r, err := proto.NewWorkloadsControlClient(s.node.Conn).Report(ctx, &proto.WorkloadsRequest{})
-	if err != nil {
-		return client.ExplainCallError(s.node.Address, err)
-	}
-	remedy := "sudo k3s kubectl delete node " + node
-	for _, server := range r.GetServers() {
-		switch {
-		case server.GetNode() != node:
-		case server.GetName() == r.GetOff():
-			return nil
-		case server.GetName() != s.node.Status.GetNode():
-			remedy = "sudo shimctl node off " + server.GetName() + "\nIf it has been replaced: " + remedy
-		}
-	}
-	return exitcode.Errorf(exitcode.Unsafe, "the Node %s isn't Ready, and may still be running the pods. "+
-		"Bring it back, or unplug it and run: %s", node, remedy)
 }

@@ -12,7 +12,6 @@ import (
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/internal/cli/termsafe"
 	"kineshim/volumes"
-	"kineshim/volumes/backups"
 	"kineshim/volumes/restic"
 )
 
@@ -45,12 +44,12 @@ func (o *Setup) Ask(ctx context.Context, a *command.App, n *client.Node) error {
 		return nil
 	}
 	s := newSession(a, n)
-	switch on, err := volumes.Enabled(ctx, s.kv); {
+	switch on, err := volumes.Enabled(ctx, s.Daemon.KV()); {
 	case err != nil:
-		s.warn(err) // everything that was asked for is done
+		s.Warn(err) // everything that was asked for is done
 	case on:
 		fmt.Fprintln(a.Stdout, "They include the files in volumes.")
-	case termsafe.IsTerminal(a.Stdin) && termsafe.IsTerminal(a.Stdout) && s.findK3s() == nil && s.wanted(ctx):
+	case termsafe.IsTerminal(a.Stdin) && termsafe.IsTerminal(a.Stdout) && s.FindK3s() == nil && s.wanted(ctx):
 		return s.enable(ctx)
 	default:
 		fmt.Fprintln(a.Stdout, offText)
@@ -59,42 +58,38 @@ func (o *Setup) Ask(ctx context.Context, a *command.App, n *client.Node) error {
 }
 
 func (s *session) wanted(ctx context.Context) bool {
-	fmt.Fprintln(s.app.Stdout)
-	rows, err := s.rows(ctx)
+	fmt.Fprintln(s.Stdout)
+	rows, err := s.Rows(ctx)
 	if err == nil {
-		err = writeRows(s.app.Stdout, rows, time.Now())
+		err = writeRows(s.Stdout, rows, time.Now())
 	}
 	if err != nil {
-		s.warn(err)
+		s.Warn(err)
 	}
-	fmt.Fprintln(s.app.Stdout, "\nBack up the files in volumes too, every hour? That briefly pauses busy pods.\n"+
+	fmt.Fprintln(s.Stdout, "\nBack up the files in volumes too, every hour? That briefly pauses busy pods.\n"+
 		"For the sizes on the other server, run sudo shimctl volumes there. To skip this, press Enter.")
 	return s.app.Confirm(ctx, "yes") == nil
 }
 
 func (s *session) enable(ctx context.Context) error {
-	if err := s.findK3s(); err != nil {
+	if err := s.FindK3s(); err != nil {
 		return fmt.Errorf("%w\nThe other backups are set up", err)
 	}
-	if err := volumes.SetEnabled(ctx, s.kv, true); err != nil {
+	if err := s.Enable(ctx); err != nil {
 		return err
 	}
-	fmt.Fprintln(s.app.Stdout, "Volumes are backed up hourly, starting within a minute. See sudo shimctl volumes.")
+	fmt.Fprintln(s.Stdout, "Volumes are backed up hourly, starting within a minute. See sudo shimctl volumes.")
 	if err := restic.Installed(ctx); err != nil {
-		s.warn(err)
+		s.Warn(err)
 	}
-	s.refresh(ctx) // from now on, the daemon notices if the timer doesn't run
 	return nil
 }
 
 func (s *session) disable(ctx context.Context) error {
-	if err := volumes.SetEnabled(ctx, s.kv, false); err != nil {
+	if err := s.Disable(ctx); err != nil {
 		return err
 	}
-	if s.hasReported() {
-		s.report(ctx, backups.Unobserved(backups.ErrOff))
-	}
-	fmt.Fprintln(s.app.Stdout, "Volumes aren't backed up on either server. Their existing backups are kept.")
+	fmt.Fprintln(s.Stdout, "Volumes aren't backed up on either server. Their existing backups are kept.")
 	return nil
 }
 

@@ -2,7 +2,6 @@
 package volumescmd
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -17,9 +16,8 @@ import (
 	"kineshim/internal/bytesize"
 	"kineshim/internal/health"
 	"kineshim/proto"
-	"kineshim/volumes"
-	"kineshim/volumes/backups"
 	"kineshim/volumes/guard"
+	"kineshim/volumes/local"
 )
 
 const offText = "Volumes aren't backed up. To include them: sudo shimctl backup setup --volumes"
@@ -34,7 +32,7 @@ directories that restores and moves have left on this server.`
 	cmd.Example = "  sudo shimctl volumes"
 
 	cmd.AddCommand(newList(a), newBackup(a), newBackups(a), newMove(a), newRestore(a), newRelease(a),
-		newGuard(a), newCheck(a), newDisable(a), newThaw())
+		newGuard(a), newCheck(a), newDisable(a), newThaw(a))
 	return cmd
 }
 
@@ -52,30 +50,30 @@ func newList(a *command.App) *cobra.Command {
 }
 
 func (s *session) list(ctx context.Context, asJSON bool) error {
-	for _, warning := range s.host.Warnings {
-		s.warn(warning)
+	for _, warning := range s.Host.Warnings {
+		s.Warn(warning)
 	}
 
-	rows, err := s.rows(ctx)
+	rows, err := s.Rows(ctx)
 	if err != nil {
 		return err
 	}
-	on, err := s.enabled(ctx)
+	on, err := s.Enabled(ctx)
 	if err != nil {
 		return err
 	}
-	leftovers, err := s.leftovers(ctx)
+	leftovers, err := s.Leftovers(ctx)
 	if err != nil {
-		s.warn(fmt.Errorf("can't list all directories that were set aside: %w", err))
+		s.Warn(fmt.Errorf("can't list all directories that were set aside: %w", err))
 	}
 
 	if asJSON {
-		return writeJSON(s.app.Stdout, map[string]any{"enabled": on, "volumes": rows, "setAside": leftovers})
+		return writeJSON(s.Stdout, map[string]any{"enabled": on, "volumes": rows, "setAside": leftovers})
 	}
 	if !on {
-		fmt.Fprintln(s.app.Stdout, offText)
+		fmt.Fprintln(s.Stdout, offText)
 	}
-	if err := writeRows(s.app.Stdout, rows, time.Now()); err != nil {
+	if err := writeRows(s.Stdout, rows, time.Now()); err != nil {
 		return err
 	}
 	s.writeLeftovers(leftovers)
@@ -88,69 +86,20 @@ func writeJSON(out io.Writer, value any) error {
 	return encoder.Encode(value)
 }
 
-func (s *session) leftovers(ctx context.Context) ([]guard.Leftover, error) {
-	all, err := volumes.List(ctx, s.kube)
-	if err != nil {
-		return nil, err
-	}
-	known, err := s.host.Known(ctx, s.kv, nil)
-	if err != nil {
-		return nil, err
-	}
-	return guard.Leftovers(ctx, s.host, all, known)
-}
-
 // writeLeftovers lists this server's leftovers, and says whether the other server has reported any.
 func (s *session) writeLeftovers(leftovers []guard.Leftover) {
 	for _, l := range leftovers {
-		fmt.Fprintf(s.app.Stdout, "\nSet aside: %s, in %q\n  %s\n", l.Describe(), l.Path, l.Remedy())
+		fmt.Fprintf(s.Stdout, "\nSet aside: %s, in %q\n  %s\n", l.Describe(), l.Path, l.Remedy())
 	}
 
-	for _, c := range proto.ReportOf(s.node.Status.GetConditions()) {
-		if c.Code == health.VolumeSetAside && c.Fails() && c.Subject != s.node.Status.GetNode() {
-			fmt.Fprintf(s.app.Stdout, "\n%s To list them, run on %s: sudo shimctl volumes\n", c.Summary, c.Subject)
+	for _, c := range proto.ReportOf(s.Daemon.Status.GetConditions()) {
+		if c.Code == health.VolumeSetAside && c.Fails() && c.Subject != s.Daemon.Self() {
+			fmt.Fprintf(s.Stdout, "\n%s To list them, run on %s: sudo shimctl volumes\n", c.Summary, c.Subject)
 		}
 	}
 }
 
-// row is a volume in the list.
-type row struct {
-	volumes.Claim
-	Server     string    `json:"server,omitempty"`
-	Path       string    `json:"path,omitempty"`
-	Bytes      *int64    `json:"bytes,omitempty"`
-	LastBackup time.Time `json:"lastBackup,omitzero"`
-	Uncovered  string    `json:"uncovered,omitempty"`
-	volumes.Outcome
-}
-
-func (s *session) rows(ctx context.Context) ([]row, error) {
-	all, err := volumes.List(ctx, s.kube)
-	if err != nil {
-		return nil, err
-	}
-	known, err := s.host.Known(ctx, s.kv, nil)
-	rows := []row{}
-	for _, v := range all {
-		e := known[v.UID]
-		r := row{Claim: v.Claim, Server: v.Server, Path: v.Path, Uncovered: v.Uncovered, Outcome: e.Outcome}
-		if e.Last != nil {
-			r.Bytes = &e.Last.Bytes
-			r.LastBackup = e.Last.Time
-		} else if s.server().Covers(v) == nil {
-			size, err := backups.Measure(ctx, s.host, v.Path, time.Time{})
-			if err == nil {
-				r.Bytes = &size
-			} else {
-				r.Problem = cmp.Or(r.Problem, err.Error())
-			}
-		}
-		rows = append(rows, r)
-	}
-	return rows, err
-}
-
-func writeRows(out io.Writer, rows []row, now time.Time) error {
+func writeRows(out io.Writer, rows []local.Row, now time.Time) error {
 	if len(rows) == 0 {
 		_, err := fmt.Fprintln(out, "The cluster has no PersistentVolumeClaims.")
 		return err
@@ -162,12 +111,12 @@ func writeRows(out io.Writer, rows []row, now time.Time) error {
 		if r.Bytes != nil {
 			size = bytesize.Format(*r.Bytes)
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", r.Ref(), render.OrDash(r.Server), size, r.age(now), r.note())
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", r.Ref(), render.OrDash(r.Server), size, age(r, now), note(r))
 	}
 	return w.Flush()
 }
 
-func (r row) age(now time.Time) string {
+func age(r local.Row, now time.Time) string {
 	switch {
 	case r.LastBackup.IsZero():
 		return "never"
@@ -177,7 +126,7 @@ func (r row) age(now time.Time) string {
 	return render.Millis(now.Sub(r.LastBackup).Milliseconds()) + " ago"
 }
 
-func (r row) note() string {
+func note(r local.Row) string {
 	switch {
 	case r.Uncovered != "" && !r.LastBackup.IsZero():
 		return "not covered: " + r.Uncovered + "; its old backups are kept"

@@ -14,6 +14,7 @@ import (
 	"kineshim/proto"
 	"kineshim/testkit/k3stest"
 	"kineshim/volumes"
+	"kineshim/volumes/restore"
 )
 
 func (s *server) expectKeys(want map[string]string) {
@@ -101,7 +102,7 @@ func TestRequireOff_AcceptsOnlyServerDeclaredOff(t *testing.T) {
 		{"agent", "b", exitcode.Unsafe},
 	} {
 		s.workloads.Store(&proto.WorkloadsReport{Servers: servers, Off: c.off})
-		err := newSession(app, node).requireOff(t.Context(), c.node)
+		err := withExitCode(newSession(app, node).Restorer(restore.Extractor{}).RequireOff(t.Context(), c.node))
 
 		got := &exitcode.Error{Code: exitcode.OK}
 		hasCode := err == nil || errors.As(err, &got)

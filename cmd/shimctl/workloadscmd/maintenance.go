@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -18,7 +17,7 @@ import (
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/internal/process/service"
 	"kineshim/proto"
-	"kineshim/restarts"
+	"kineshim/restarts/machine"
 )
 
 // defaultDrainWait is how long maintenance start waits for the pods to move.
@@ -102,26 +101,13 @@ func startMaintenance(ctx context.Context, a *command.App, wait time.Duration, i
 	if err != nil {
 		return client.ExplainCallError(n.Address, err)
 	}
-	if why := neededBecause(st); why != "" {
+	if why := machine.NeededBecause(st); why != "" {
 		return exitcode.Errorf(exitcode.Unsafe, "the pods have moved, but don't switch %s off yet: %s. "+
 			"See shimctl status, and run this command again", self, why)
 	}
 	fmt.Fprintf(a.Stdout, "%s can be switched off; its remaining pods stop with it. Afterwards: shimctl maintenance end\n",
 		self)
 	return nil
-}
-
-// neededBecause returns why the datastore depends on the node that has responded; "" if it doesn't.
-func neededBecause(st *proto.StatusResponse) string {
-	switch {
-	case st.GetPrimary() == st.GetNode():
-		return "it is the primary"
-	case !st.GetServing():
-		return "the datastore is unavailable"
-	case st.GetMode() != proto.ModeSolo && !st.Member(st.WitnessName()).GetReachable():
-		return "the primary needs its vote, because the witness is unreachable"
-	}
-	return ""
 }
 
 // drainAtShutdown never fails because pods can't move: the shutdown continues anyway.
@@ -132,31 +118,15 @@ func drainAtShutdown(ctx context.Context, a *command.App) error {
 	n, c, err := openLocal(ctx, a)
 	if err == nil {
 		defer n.Close()
-		cancelRebootAtPoweroff(ctx, a, n)
+		if err := machine.CancelRebootAtPoweroff(ctx, a.Daemon(n)); err != nil {
+			fmt.Fprintln(a.Stdout, "It is unknown whether the update window has begun a reboot:", err)
+		}
 		err = client.ExplainRefusal(n, drain(ctx, a, c, &proto.DrainRequest{Shutdown: true}))
 	}
 	if err != nil {
 		fmt.Fprintln(a.Stdout, "The remaining pods stop with this server:", err)
 	}
 	return nil
-}
-
-// cancelRebootAtPoweroff keeps a poweroff that has overtaken the update window's reboot, as while an
-// inhibitor delays that, from permitting a recovery.
-func cancelRebootAtPoweroff(ctx context.Context, a *command.App, n *client.Node) {
-	const timeout = 3 * time.Second // a UPS may be running out
-
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	if service.MachineIsRebooting(ctx) {
-		return
-	}
-
-	st := n.Status
-	store := restarts.Store{KV: etcdserverpb.NewKVClient(n.Conn), Cluster: st.GetClusterId()}
-	if err := store.CancelForPoweroff(ctx, st.GetNode(), st.Member(st.GetNode()).GetState().GetInstance()); err != nil {
-		fmt.Fprintln(a.Stdout, "It is unknown whether the update window has begun a reboot:", err)
-	}
 }
 
 // drain prints the progress, and returns the call's error.

@@ -1,4 +1,4 @@
-package restartcmd
+package machine
 
 import (
 	"context"
@@ -9,8 +9,6 @@ import (
 	"syscall"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/etcdserverpb"
-
 	"kineshim/volumes"
 	"kineshim/workloads/kubeconfig"
 )
@@ -19,37 +17,37 @@ import (
 const backupKillAfter = 12 * time.Second
 
 // backUpOptedIn implements restarts.RebootBackup. It runs beside the steps, so it has its own connection.
-func (s *server) backUpOptedIn(ctx context.Context) bool {
+func (s *Server) backUpOptedIn(ctx context.Context) bool {
 	claims, err := s.optedInClaims(ctx)
 	if err == nil && len(claims) > 0 {
-		fmt.Fprintln(s.app.Stderr, "rolling restart: backing up before the reboot:", volumes.Refs(claims))
+		fmt.Fprintln(s.Log, "rolling restart: backing up before the reboot:", volumes.Refs(claims))
 		err = runBackup(ctx, claims)
 	}
 
 	if err != nil {
-		fmt.Fprintln(s.app.Stderr, "rolling restart: the backup has failed, so the applications won't be "+
+		fmt.Fprintln(s.Log, "rolling restart: the backup has failed, so the applications won't be "+
 			"recovered automatically if this server doesn't return:", err)
 	}
 	return err == nil && len(claims) > 0
 }
 
 // optedInClaims returns none if volumes aren't backed up.
-func (s *server) optedInClaims(ctx context.Context) (claims []volumes.Volume, _ error) {
-	n, err := s.app.Open(ctx)
+func (s *Server) optedInClaims(ctx context.Context) (claims []volumes.Volume, _ error) {
+	d, err := s.Dial(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer n.Close()
+	defer d.Close()
 
-	if on, err := volumes.Enabled(ctx, etcdserverpb.NewKVClient(n.Conn)); !on || err != nil {
+	if on, err := volumes.Enabled(ctx, d.KV()); !on || err != nil {
 		return nil, err
 	}
 
-	admin, err := kubeconfig.K3sClient(s.root)
+	admin, err := kubeconfig.K3sClient(s.Root)
 	if err != nil {
 		return nil, err
 	}
-	host, err := volumes.LoadHost(s.root)
+	host, err := volumes.LoadHost(s.Root)
 	if err != nil {
 		return nil, err
 	}

@@ -1,4 +1,4 @@
-package restartcmd
+package machine
 
 import (
 	"context"
@@ -10,7 +10,7 @@ import (
 )
 
 // Pods uses the daemon's service account, so it works wherever moving pods is enabled.
-func (s *server) Pods(ctx context.Context) (*rules.Cluster, error) {
+func (s *Server) Pods(ctx context.Context) (*rules.Cluster, error) {
 	if time.Since(s.podsListed) < podsValidFor {
 		return s.pods, nil
 	}
@@ -18,7 +18,7 @@ func (s *server) Pods(ctx context.Context) (*rules.Cluster, error) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 
-	encoded, err := identity.Load(ctx, s.store().KV)
+	encoded, err := identity.Load(ctx, s.KV())
 	if err != nil || encoded == nil {
 		return nil, err
 	}

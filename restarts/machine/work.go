@@ -1,4 +1,4 @@
-package restartcmd
+package machine
 
 import (
 	"context"
@@ -11,7 +11,6 @@ import (
 	"syscall"
 	"time"
 
-	"kineshim/doctor"
 	"kineshim/internal/cli/textinput"
 	"kineshim/internal/config"
 	"kineshim/internal/health"
@@ -21,29 +20,37 @@ import (
 	"kineshim/status/checks"
 )
 
-// rebootRequiredFile is created by Debian's and Ubuntu's packages.
-const rebootRequiredFile = "/run/reboot-required"
+// RebootRequiredFile is created by Debian's and Ubuntu's packages.
+const RebootRequiredFile = "/run/reboot-required"
 
 // podsValidFor keeps the steps of a run from listing all pods every second.
 const podsValidFor = 5 * time.Second
 
-func (s *server) Work(ctx context.Context, deadline time.Time) (w restarts.Work, _ error) {
-	restart := checks.Report(s.status).Get(health.RestartNeeded, s.status.GetNode())
+// Renewals says what is behind the condition health.RenewalDue.
+type Renewals struct {
+	// RestartK3s means that certificates are due which k3s renews at its start.
+	RestartK3s bool
+	// NeedOperator means that others are due, or that one expires before the deadline.
+	NeedOperator bool
+}
+
+func (s *Server) Work(ctx context.Context, deadline time.Time) (w restarts.Work, _ error) {
+	restart := checks.Report(s.Status).Get(health.RestartNeeded, s.Self())
 	isChecked := !restart.Unsupported && restart.ImpliedBy != health.PartLeftOut
 	if restart.Status == health.Unknown && isChecked {
 		return w, errors.New("it is unknown whether PostgreSQL or k3s needs a restart")
 	}
 
-	cfg, err := config.LoadNode(filepath.Join(s.root, config.DefaultNodeFile))
+	cfg, err := config.LoadNode(filepath.Join(s.Root, config.DefaultNodeFile))
 	if err != nil {
 		return w, err
 	}
-	renewals, err := doctor.FindRenewals(cfg, s.root, time.Now(), deadline)
+	renewals, err := s.FindRenewals(cfg, s.Root, time.Now(), deadline)
 	if err != nil {
 		return w, err
 	}
 
-	trust, err := clientcerts.In(filepath.Join(s.root, cfg.DataDir)).Trust()
+	trust, err := clientcerts.In(filepath.Join(s.Root, cfg.DataDir)).Trust()
 	if err != nil {
 		return w, err
 	}
@@ -57,7 +64,7 @@ func (s *server) Work(ctx context.Context, deadline time.Time) (w restarts.Work,
 		w.Cures = append(w.Cures, health.RenewalDue)
 	}
 
-	_, err = os.Stat(filepath.Join(s.root, rebootRequiredFile))
+	_, err = os.Stat(filepath.Join(s.Root, RebootRequiredFile))
 	needsReboot := err == nil
 	if needsReboot {
 		w.Withheld = s.whyNoReboot(ctx)
@@ -67,26 +74,26 @@ func (s *server) Work(ctx context.Context, deadline time.Time) (w restarts.Work,
 
 	switch installed := version.Name(version.Version); {
 	case needsReboot && w.Withheld == "":
-		w.Action, w.Why = restarts.Reboot, rebootRequiredFile+" exists"
+		w.Action, w.Why = restarts.Reboot, RebootRequiredFile+" exists"
 	case renewals.RestartK3s:
 		w.Action, w.Why = restarts.K3s, "k3s's certificates expire soon"
 	case clientsNeedRestart && k3sHasOldCA:
 		w.Action, w.Why = restarts.K3s, "k3s must load the etcd endpoint's renewed CA"
 	case restart.Fails() && !clientsNeedRestart:
 		w.Action, w.Why = restarts.Kineshim, "PostgreSQL needs a restart"
-	case installed != version.Name(s.status.GetVersion()):
+	case installed != version.Name(s.Status.GetVersion()):
 		w.Action, w.Why = restarts.Kineshim, "kineshim "+installed+" was installed"
 	}
 	return w, nil
 }
 
 // whyNoReboot returns "" if this server may be rebooted unattended.
-func (s *server) whyNoReboot(ctx context.Context) string {
+func (s *Server) whyNoReboot(ctx context.Context) string {
 	if why := s.whyNotAllowed(); why != "" {
 		return why
 	}
 
-	self := s.status.GetNode()
+	self := s.Self()
 	if !s.hasPowerSwitch(self) {
 		return ""
 	}
@@ -103,8 +110,8 @@ func (s *server) whyNoReboot(ctx context.Context) string {
 
 // whyNotAllowed returns "" if root has allowed reboots. The file needs no content, but someone who has
 // written "no" into it must not get a reboot.
-func (s *server) whyNotAllowed() string {
-	path := filepath.Join(s.root, restarts.AllowRebootFile)
+func (s *Server) whyNotAllowed() string {
+	path := filepath.Join(s.Root, restarts.AllowRebootFile)
 	info, err := os.Lstat(path)
 	if err != nil {
 		return "root hasn't created " + restarts.AllowRebootFile + " there"

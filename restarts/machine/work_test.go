@@ -1,4 +1,4 @@
-package restartcmd
+package machine
 
 import (
 	"os"
@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/cmd/shimctl/internal/clitest"
 	"kineshim/internal/config"
 	"kineshim/internal/health"
 	"kineshim/internal/pki"
@@ -31,13 +30,13 @@ func TestServer_WorkRestartsWhatNeedsIt(t *testing.T) {
 		"k3s":        {clientcerts.Trust{CAs: cas, Services: map[string]string{clientcerts.K3sService: "1"}}, restarts.K3s},
 		"RKE2":       {clientcerts.Trust{CAs: cas, Services: map[string]string{"rke2-server.service": "1"}}, ""},
 	} {
-		s := newServer(t, new(clitest.FakeDatastore))
-		s.status.Version = version.Version
-		s.status.Conditions = proto.Conditions(health.Report{health.Restart(s.status.GetNode(), []string{"load it"})})
-		k3stest.WriteFiles(t, s.root, map[string]string{
+		s := newServer(t, new(journals))
+		s.Status.Version = version.Version
+		s.Status.Conditions = proto.Conditions(health.Report{health.Restart(s.Status.GetNode(), []string{"load it"})})
+		k3stest.WriteFiles(t, s.Root, map[string]string{
 			config.DefaultNodeFile: "node: a\ndata_dir: /data\n" + config.RefusePlainText,
 		})
-		dir := clientcerts.In(filepath.Join(s.root, "data"))
+		dir := clientcerts.In(filepath.Join(s.Root, "data"))
 		must(t, os.MkdirAll(string(dir), 0o700))
 		must(t, dir.SaveTrust(c.trust))
 

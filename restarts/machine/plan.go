@@ -1,4 +1,4 @@
-package restartcmd
+package machine
 
 import (
 	"context"
@@ -11,33 +11,22 @@ import (
 	"kineshim/workloads/rules"
 )
 
-func (s *server) printPlan(ctx context.Context, q restarts.Request) {
-	out := s.app.Stdout
-	for i, t := range q.Turns {
-		role := []string{"standby", "primary"}[i]
-		fmt.Fprintf(out, "%d. %s, the %s: %s\n", i+1, t.Server, role, t.Action.Verb())
-
-		if t.Action != restarts.Reboot {
-			continue
-		}
-
-		lines := s.effectsOfReboot(ctx, t.Server)
-		if i == 0 {
-			lines = append(lines, s.awaitedAfterReboot(ctx, t.Server)...)
-		}
-		for _, line := range lines {
-			fmt.Fprintln(out, "   "+line)
-		}
+// Effects returns a line for each effect that a turn of a request will have on applications.
+func (s *Server) Effects(ctx context.Context, q restarts.Request, turn int) []string {
+	t := q.Turns[turn]
+	if t.Action != restarts.Reboot {
+		return nil
 	}
 
-	if q.Turns[0].Action != restarts.Reboot {
-		fmt.Fprintln(out, "No application stops.")
+	lines := s.effectsOfReboot(ctx, t.Server)
+	if turn == 0 {
+		lines = append(lines, s.awaitedAfterReboot(ctx, t.Server)...)
 	}
-	fmt.Fprintln(out, "The primary switches over first, so clients of its address and databases must reconnect.")
+	return lines
 }
 
-func (s *server) effectsOfReboot(ctx context.Context, name string) (lines []string) {
-	if s.status.GetApplications() == nil {
+func (s *Server) effectsOfReboot(ctx context.Context, name string) (lines []string) {
+	if s.Status.GetApplications() == nil {
 		return []string{"all its pods stop, because moving pods isn't enabled"}
 	}
 	staying, err := s.stayingPods(ctx, name)
@@ -57,7 +46,7 @@ func (s *server) effectsOfReboot(ctx context.Context, name string) (lines []stri
 	return append(lines, "the pods that can move do so first; an application with only one is briefly down")
 }
 
-func (s *server) awaitedAfterReboot(ctx context.Context, name string) (lines []string) {
+func (s *Server) awaitedAfterReboot(ctx context.Context, name string) (lines []string) {
 	cluster, err := s.Pods(ctx)
 	if err != nil {
 		return []string{"it is unknown which pods must be ready again: " + err.Error()}
@@ -72,8 +61,8 @@ func (s *server) awaitedAfterReboot(ctx context.Context, name string) (lines []s
 	return lines
 }
 
-func (s *server) stayingPods(ctx context.Context, name string) ([]rules.Fate, error) {
-	admin, err := kubeconfig.K3sClient(s.root)
+func (s *Server) stayingPods(ctx context.Context, name string) ([]rules.Fate, error) {
+	admin, err := kubeconfig.K3sClient(s.Root)
 	if err != nil {
 		return nil, err
 	}
@@ -83,8 +72,8 @@ func (s *server) stayingPods(ctx context.Context, name string) ([]rules.Fate, er
 	return workloads.StayAtShutdown(ctx, admin, name)
 }
 
-func (s *server) hasPowerSwitch(name string) bool {
-	return slices.Contains(s.status.GetApplications().GetPowerSwitches(), name)
+func (s *Server) hasPowerSwitch(name string) bool {
+	return slices.Contains(s.Status.GetApplications().GetPowerSwitches(), name)
 }
 
 // powerCutRisk returns why the other server would use a power switch; "" if it wouldn't.

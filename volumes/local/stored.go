@@ -1,4 +1,4 @@
-package volumescmd
+package local
 
 import (
 	"context"
@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"kineshim/backup/backupflags"
-	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/volumes"
 	"kineshim/volumes/backups"
 	"kineshim/volumes/kept"
@@ -14,15 +13,17 @@ import (
 	"kineshim/volumes/restore"
 )
 
-// storedBackups are those of this cluster and its ancestors, opened read-only. Call Close.
-type storedBackups struct {
+// Stored has the backups of this cluster and its ancestors, opened read-only. Call Close.
+type Stored struct {
 	*restic.Repository
-	app *command.App
-	all []volumes.Backup
+	All []volumes.Backup
+
+	machine Machine
 }
 
-func (s *session) readBackups(ctx context.Context, from *backupflags.Destination) (storedBackups, error) {
-	b := storedBackups{app: s.app}
+// OpenStored reads the cluster's destination, or the one that the flags name.
+func (s *Session) OpenStored(ctx context.Context, from *backupflags.Destination) (Stored, error) {
+	b := Stored{machine: s.Machine}
 	o, err := s.settings(ctx, from)
 	if errors.Is(err, backups.ErrOff) {
 		return b, errors.New("this cluster has no backup destination: add --from and --recovery-key-file")
@@ -43,29 +44,30 @@ func (s *session) readBackups(ctx context.Context, from *backupflags.Destination
 	for _, id := range clusters {
 		switch found, failed := backups.List(ctx, b.Of(id)); {
 		case failed == nil:
-			b.all = append(b.all, found...)
+			b.All = append(b.All, found...)
 		case id == o.Cluster:
 			err = failed
 		default:
 			unread = errors.Join(unread, fmt.Errorf("read the backups of cluster %s: %w", id, failed))
 		}
 	}
-	if err != nil || unread != nil && len(b.all) == 0 {
+	if err != nil || (unread != nil && len(b.All) == 0) {
 		return b, errors.Join(err, unread, b.Close())
 	}
 	if unread != nil {
-		s.warn(unread)
+		s.Warn(unread)
 	}
 	return b, nil
 }
 
-func (s storedBackups) extractor() restore.Extractor {
-	return restore.Extractor{Extract: s.extract, Incremental: s.Incremental(), Out: s.app.Stdout,
-		Kept: kept.In(stateDir())}
+// Extractor returns what downloads these backups.
+func (s Stored) Extractor() restore.Extractor {
+	return restore.Extractor{Extract: s.extract, Incremental: s.Incremental(), Out: s.machine.Stdout,
+		Kept: kept.In(s.machine.StateDir())}
 }
 
-func (s storedBackups) extract(ctx context.Context, b volumes.Backup, dir string) error {
-	show := s.app.NewProgress("downloading")
+func (s Stored) extract(ctx context.Context, b volumes.Backup, dir string) error {
+	show := s.machine.NewProgress("downloading")
 	defer show.Clear()
 	return s.Of(b.Cluster).Restore(ctx, b.ID, dir, show.BytesSoFar)
 }

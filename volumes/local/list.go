@@ -1,0 +1,133 @@
+package local
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"kineshim/volumes"
+	"kineshim/volumes/backups"
+	"kineshim/volumes/guard"
+)
+
+// Row is a volume in the list.
+type Row struct {
+	volumes.Claim
+	Server     string    `json:"server,omitempty"`
+	Path       string    `json:"path,omitempty"`
+	Bytes      *int64    `json:"bytes,omitempty"`
+	LastBackup time.Time `json:"lastBackup,omitzero"`
+	Uncovered  string    `json:"uncovered,omitempty"`
+	volumes.Outcome
+}
+
+// Rows returns all of the cluster's claims.
+func (s *Session) Rows(ctx context.Context) ([]Row, error) {
+	all, err := volumes.List(ctx, s.Kube)
+	if err != nil {
+		return nil, err
+	}
+	known, err := s.Host.Known(ctx, s.Daemon.KV(), nil)
+
+	rows := []Row{}
+	for _, v := range all {
+		e := known[v.UID]
+		r := Row{Claim: v.Claim, Server: v.Server, Path: v.Path, Uncovered: v.Uncovered, Outcome: e.Outcome}
+		if e.Last != nil {
+			r.Bytes = &e.Last.Bytes
+			r.LastBackup = e.Last.Time
+		} else if s.Backups().Covers(v) == nil {
+			size, err := backups.Measure(ctx, s.Host, v.Path, time.Time{})
+			if err == nil {
+				r.Bytes = &size
+			} else {
+				r.Problem = cmp.Or(r.Problem, err.Error())
+			}
+		}
+		rows = append(rows, r)
+	}
+	return rows, err
+}
+
+// Leftovers returns the directories that were set aside on this server.
+func (s *Session) Leftovers(ctx context.Context) ([]guard.Leftover, error) {
+	all, err := volumes.List(ctx, s.Kube)
+	if err != nil {
+		return nil, err
+	}
+	known, err := s.Host.Known(ctx, s.Daemon.KV(), nil)
+	if err != nil {
+		return nil, err
+	}
+	return guard.Leftovers(ctx, s.Host, all, known)
+}
+
+// ClaimState says what has become of a backup's claim.
+type ClaimState string
+
+// The states of a claim.
+const (
+	ClaimCurrent   ClaimState = "current"
+	ClaimExcluded  ClaimState = "excluded"
+	ClaimRecreated ClaimState = "recreated"
+	ClaimDeleted   ClaimState = "deleted"
+	ClaimUnknown   ClaimState = "unknown"
+)
+
+// BackupRow is a backup in the list.
+type BackupRow struct {
+	volumes.Claim
+	ClaimState ClaimState `json:"claimState"`
+	Time       time.Time  `json:"time"`
+	Server     string     `json:"server"`
+	Bytes      int64      `json:"bytes"`
+	Files      int64      `json:"files"`
+	Snapshot   string     `json:"snapshot"`
+	Cluster    string     `json:"cluster"`
+}
+
+// BackupRows returns the backups of the claim in refs, or of all. It works while k3s is stopped.
+func (s *Session) BackupRows(ctx context.Context, stored []volumes.Backup, refs []string) ([]BackupRow, error) {
+	all, unread := guard.Stored(ctx, s.Daemon.KV())
+	if unread != nil {
+		s.Warn(fmt.Errorf("can't check which claims still exist: %w", unread))
+	}
+
+	rows := []BackupRow{}
+	for _, b := range stored {
+		r := BackupRow{Claim: b.Claim, ClaimState: ClaimUnknown, Time: b.Time, Server: b.Server,
+			Bytes: b.Bytes, Files: b.Files, Snapshot: b.ID, Cluster: b.Cluster}
+		if unread == nil {
+			r.ClaimState = stateOf(b.Claim, all)
+		}
+		if len(refs) == 0 || b.Ref() == refs[0] {
+			rows = append(rows, r)
+		}
+	}
+	slices.SortStableFunc(rows, func(a, b BackupRow) int {
+		return cmp.Or(cmp.Compare(a.Ref(), b.Ref()), a.Time.Compare(b.Time))
+	})
+
+	if len(rows) == 0 && len(refs) > 0 && unread == nil {
+		if _, err := volumes.Find(all, refs[0]); err != nil {
+			return nil, fmt.Errorf("there is no claim %q, and no backup of one: sudo shimctl volumes backups lists all",
+				refs[0])
+		}
+	}
+	return rows, nil
+}
+
+func stateOf(c volumes.Claim, all []volumes.Volume) ClaimState {
+	v, err := volumes.Find(all, c.Ref())
+	switch {
+	case err != nil:
+		return ClaimDeleted
+	case v.UID != c.UID:
+		return ClaimRecreated
+	case v.Excluded():
+		return ClaimExcluded
+	}
+	return ClaimCurrent
+}

@@ -1,0 +1,79 @@
+package hold
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"kineshim/internal/config"
+	"kineshim/internal/health"
+	"kineshim/internal/rootjob"
+	"kineshim/k3s/k3sconfig"
+	"kineshim/k3s/k3smove"
+	"kineshim/workloads/identity"
+	"kineshim/workloads/kubeconfig"
+)
+
+// attemptTimeout is long, because nobody waits, and the machine may be busy.
+const attemptTimeout = 30 * time.Second
+
+// Job holds pods while moving them is enabled, and reports health.PodsNotHeld. k3s's files are below root.
+func Job(cfg config.Node, root string) rootjob.Job {
+	check := rootjob.Check{Sparing: true}
+	return rootjob.CheckJob(func(ctx context.Context, d *rootjob.Daemon) (health.Report, bool, error) {
+		ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+		defer cancel()
+
+		refusals, err := applyIfEnabled(ctx, d.KV(), cfg, root)
+		ready := check.Record(health.Report{condition(cfg.Name, refusals, err)})
+		return ready, check.Settled(), nil
+	})
+}
+
+func applyIfEnabled(ctx context.Context, kv etcdserverpb.KVClient, cfg config.Node, root string) ([]Refusal, error) {
+	if k, err := k3sconfig.Inspect(root); err == nil && !k3smove.UsesNode(k, cfg) {
+		return nil, nil
+	}
+	admin, adminErr := kubeconfig.K3sClient(root)
+	if errors.Is(adminErr, fs.ErrNotExist) { // k3s has never started here
+		return nil, nil
+	}
+
+	account, err := identity.Load(ctx, kv)
+	if err != nil {
+		return nil, err
+	}
+	if account == nil {
+		// A run may have overlapped with shimctl workloads disable. That command reports a failure itself, and
+		// the status says nothing about pods from then on.
+		if adminErr == nil {
+			_ = Release(ctx, admin)
+		}
+		return nil, nil
+	}
+
+	if adminErr != nil {
+		return nil, adminErr
+	}
+	return Apply(ctx, admin)
+}
+
+func condition(self string, refusals []Refusal, err error) health.Condition {
+	if err != nil {
+		return health.Unsure(health.PodsNotHeld, self, fmt.Sprintf("can't hold the pods that write files: %v", err))
+	}
+
+	c := health.Fail(health.PodsNotHeld, self,
+		"Kubernetes may replace a pod that writes files without proof, as seen by %s.", self)
+	for _, r := range refusals {
+		c = c.Because(fmt.Sprintf("%s: can't change the tolerations of pod %s: %v", self, r.Pod, r.Err))
+	}
+	return c.Do(
+		"on "+self+": if an admission policy refuses the patch, let it allow changes to a pod's tolerationSeconds",
+		"on "+self+": or set the limits in the pod template: see docs/reference/moving-pods.md#held-pods",
+	).PassIfEmpty()
+}
