@@ -15,11 +15,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"kineshim/cmd/shimctl/databasecmd"
 	"kineshim/cmd/shimctl/internal/client"
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/cmd/shimctl/internal/render"
+	"kineshim/databases/appsecret"
 	"kineshim/internal/cli/termsafe"
 	"kineshim/internal/config"
 	"kineshim/internal/config/settings"
@@ -228,7 +228,7 @@ func ChangeSettings(ctx context.Context, a *command.App, n *client.Node, request
 		fmt.Fprintln(a.Stdout, "For k3s and other clients, see docs/operate/maintenance.md#change-the-virtual-address.")
 	}
 	if changedVIPs || slices.Contains(r.GetChanged(), config.ApplicationsSection) {
-		databasecmd.ReportOutdatedSecrets(ctx, n, a.Stdout)
+		appsecret.ReportOutdated(ctx, n.Conn, a.Stdout)
 	}
 
 	removed := slices.DeleteFunc(r.GetChanged(), func(name string) bool { return !slices.Contains(request.Unset, name) })

@@ -5,14 +5,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
-	"net/url"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/render"
+	"kineshim/databases/appsecret"
 	"kineshim/internal/health"
 	"kineshim/proto"
 	"kineshim/workloads/kubeconfig"
@@ -20,7 +18,7 @@ import (
 
 func newCreate(a *command.App) *cobra.Command {
 	var r proto.CreateDatabaseRequest
-	var target secret
+	var target appsecret.Secret
 	var allowBulkLoad bool
 	format := command.Table
 	cmd := &cobra.Command{
@@ -50,19 +48,16 @@ and the Secret have CloudNativePG's keys.`,
 	f.BoolVar(&allowBulkLoad, "allow-bulk-load", false, "let the user turn off foreign keys for a session; =false revokes")
 	f.BoolVar(&r.NewPassword, "new-password", false, "replace the user's password, for all its databases")
 	f.Var(&target, "secret", "write the credentials to this Kubernetes Secret")
-	f.StringVar(&target.kubeconfig, "kubeconfig", kubeconfig.K3sAdmin, "the kubeconfig `file` of a cluster admin")
+	f.StringVar(&target.Kubeconfig, "kubeconfig", kubeconfig.K3sAdmin, "the kubeconfig `file` of a cluster admin")
 	f.VarP(&format, "output", "o", "output format")
 	return cmd
 }
 
-var errOnlyVerifier = errors.New("the user keeps its password, of which only a hash is stored: " +
-	"to replace it, add --new-password")
-
-func (s session) create(ctx context.Context, r *proto.CreateDatabaseRequest, target *secret) error {
+func (s session) create(ctx context.Context, r *proto.CreateDatabaseRequest, target *appsecret.Secret) error {
 	ctx, cancel := s.withTimeout(ctx)
 	defer cancel()
-	if target.name != "" {
-		if err := target.prepare(ctx, s.node, r.Name); err != nil {
+	if target.String() != "" {
+		if err := target.Prepare(ctx, s.node.Conn, r.Name); err != nil {
 			return fmt.Errorf("nothing was changed: --secret: %w", err)
 		}
 	}
@@ -76,22 +71,22 @@ func (s session) create(ctx context.Context, r *proto.CreateDatabaseRequest, tar
 	s.note(login.Notes...)
 	defer s.noteRestart(ctx)
 	if r.NewPassword || r.AcceptPlainText {
-		defer ReportOutdatedSecrets(ctx, s.node, s.Stderr)
+		defer appsecret.ReportOutdated(ctx, s.node.Conn, s.Stderr)
 	}
 	if r.GetAllowBulkLoad() && !login.AllowBulkLoad {
 		return errors.New("the database exists, but --allow-bulk-load isn't in effect: " +
 			"upgrade kineshim on both servers, and run this again")
 	}
-	if target.name != "" {
-		if err := target.write(ctx, login); err != nil {
+	if target.String() != "" {
+		if err := target.Write(ctx, login); err != nil {
 			return fmt.Errorf("the database exists, but writing the Secret failed: %w. Run this again", err)
 		}
 		s.note("Wrote the Secret " + target.String() + ".")
 	}
 	if len(login.Password) == 0 {
-		s.note("Warning: " + errOnlyVerifier.Error())
+		s.note("Warning: " + appsecret.ErrOnlyVerifier.Error())
 	}
-	keys := credentials(login)
+	keys := appsecret.Credentials(login)
 	if s.PrintsJSON {
 		out := json.NewEncoder(s.Stdout)
 		out.SetIndent("", "  ")
@@ -119,37 +114,4 @@ func (s session) noteRestart(ctx context.Context) {
 	if len(due) > 0 {
 		s.note(due[0].Summary + " For the steps, see shimctl status.")
 	}
-}
-
-// credentials returns the keys of CloudNativePG's Secret for an application.
-func credentials(l *proto.DatabaseLogin) map[string]string {
-	password := string(l.Password)
-	uri := url.URL{Scheme: "postgresql", Host: net.JoinHostPort(l.Host, l.Port), Path: l.Name}
-	jdbcQuery := url.Values{"user": {l.User}, "password": {password}}
-	jdbc := "jdbc:" + uri.String() + "?"
-	if mode := sslMode(l); mode != "" {
-		jdbcQuery.Set("sslmode", mode)
-		uri.RawQuery = "sslmode=" + mode
-	}
-	jdbc += jdbcQuery.Encode()
-	uri.User = url.UserPassword(l.User, password)
-
-	escape := strings.NewReplacer(`\`, `\\`, `:`, `\:`).Replace
-	return map[string]string{
-		"username": l.User, "user": l.User, "password": password, "host": l.Host, "port": l.Port, "dbname": l.Name,
-		"uri": uri.String(), "fqdn-uri": uri.String(), "jdbc-uri": jdbc, "fqdn-jdbc-uri": jdbc,
-		"pgpass": strings.Join([]string{escape(l.Host), l.Port, l.Name, l.User, escape(password)}, ":") + "\n",
-	}
-}
-
-// sslMode is "" with automatic TLS: most drivers then encrypt, and node-postgres, which would verify the
-// certificate in any mode but disable, still connects.
-func sslMode(l *proto.DatabaseLogin) string {
-	switch {
-	case l.AutomaticTls:
-		return ""
-	case l.Tls:
-		return "require"
-	}
-	return "disable"
 }

@@ -20,6 +20,7 @@ import (
 
 	. "kineshim/cmd/shimctl/internal/clitest"
 	"kineshim/cmd/shimctl/internal/exitcode"
+	"kineshim/databases/appsecret"
 	"kineshim/proto"
 	"kineshim/testkit/k3stest"
 )
@@ -219,7 +220,7 @@ func TestCreate_JSONEscapesCredentials(t *testing.T) {
 
 func TestCreate_RefusesToOverwriteSecret(t *testing.T) {
 	secretOf := func(database string) core.Secret {
-		return core.Secret{Annotations: map[string]string{databaseAnnotation: database}}
+		return core.Secret{Annotations: map[string]string{appsecret.Annotation: database}}
 	}
 	objects := map[string]any{
 		"/api/v1/namespaces/kube-system":             core.Namespace{ObjectMeta: metav1.ObjectMeta{UID: "ours"}},

@@ -10,6 +10,7 @@ import (
 
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/render"
+	"kineshim/databases/appsecret"
 	"kineshim/internal/bytesize"
 	"kineshim/proto"
 )
@@ -26,7 +27,7 @@ func newList(a *command.App) *cobra.Command {
 				return err
 			}
 			if format == command.Table {
-				defer ReportOutdatedSecrets(ctx, s.node, s.Stderr)
+				defer appsecret.ReportOutdated(ctx, s.node.Conn, s.Stderr)
 				return s.printTable(all.Databases...)
 			}
 			text, err := render.JSON(all)

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"kineshim/databases/appsecret"
 	"kineshim/proto"
 	"kineshim/testkit/k3stest"
 )
@@ -34,7 +35,7 @@ func TestList_NamesOnlyOutdatedSecrets(t *testing.T) {
 		{"", "192.0.2.50", vips, false},
 	} {
 		metadata := append(k3stest.Field(1, []byte("db")), k3stest.Field(3, []byte("web"))...)
-		metadata = append(metadata, k3stest.Pair(12, databaseAnnotation, c.database)...)
+		metadata = append(metadata, k3stest.Pair(12, appsecret.Annotation, c.database)...)
 		f := fakeDatabases{vips: c.vips}
 		f.store.Set("/registry/secrets/web/db",
 			string(k3stest.Object(metadata, k3stest.Pair(2, "host", c.host), k3stest.Pair(2, "port", "5432"))))
@@ -48,7 +49,7 @@ func TestList_NamesOnlyOutdatedSecrets(t *testing.T) {
 
 func TestList_NamesSecretsWithAnOldPassword(t *testing.T) {
 	metadata := append(k3stest.Field(1, []byte("db")), k3stest.Field(3, []byte("web"))...)
-	metadata = append(metadata, k3stest.Pair(12, databaseAnnotation, "wiki")...)
+	metadata = append(metadata, k3stest.Pair(12, appsecret.Annotation, "wiki")...)
 
 	for password, want := range map[string]bool{"first": false, "second": true, "": false} {
 		f := fakeDatabases{login: &proto.DatabaseLogin{Password: []byte(password)}}

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"kineshim/cmd/shimctl/internal/command"
+	"kineshim/databases/appsecret"
 	"kineshim/postgres/pgexec"
 	"kineshim/postgres/pgproxy"
 	"kineshim/proto"
@@ -69,6 +70,6 @@ func findProgram(name string) (string, error) {
 func loginEnvironment(l *proto.DatabaseLogin) []string {
 	env := slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "PG") })
 	return append(env, "PGHOST="+l.Host, "PGPORT="+l.Port, "PGDATABASE="+l.Name, "PGUSER="+l.User,
-		"PGPASSWORD="+string(l.Password), "PGSSLMODE="+cmp.Or(sslMode(l), "prefer"), "PGCONNECT_TIMEOUT=10",
+		"PGPASSWORD="+string(l.Password), "PGSSLMODE="+cmp.Or(appsecret.SSLMode(l), "prefer"), "PGCONNECT_TIMEOUT=10",
 		"PGAPPNAME="+pgproxy.Maintenance)
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"kineshim/databases/appsecret"
 	"kineshim/proto"
 	"kineshim/testkit/k3stest"
 )
@@ -15,7 +16,7 @@ func TestCredentials_StateSSLModeUnlessTLSIsAutomatic(t *testing.T) {
 	} {
 		login.Name, login.User, login.Host, login.Port = "shop", "clerk", "192.0.2.50", "5432"
 		for _, key := range []string{"uri", "jdbc-uri"} {
-			uri, err := url.Parse(strings.TrimPrefix(credentials(login)[key], "jdbc:"))
+			uri, err := url.Parse(strings.TrimPrefix(appsecret.Credentials(login)[key], "jdbc:"))
 			k3stest.Must(t, err)
 			if query := uri.Query(); query.Get("sslmode") != want || query.Has("sslmode") != (want != "") {
 				t.Errorf("%s = %s; want sslmode %q", key, uri, want)
@@ -26,7 +27,7 @@ func TestCredentials_StateSSLModeUnlessTLSIsAutomatic(t *testing.T) {
 
 func TestList_NamesSecretsFromBeforeAChangeOfPlainText(t *testing.T) {
 	metadata := append(k3stest.Field(1, []byte("db")), k3stest.Field(3, []byte("web"))...)
-	metadata = append(metadata, k3stest.Pair(12, databaseAnnotation, "wiki")...)
+	metadata = append(metadata, k3stest.Pair(12, appsecret.Annotation, "wiki")...)
 
 	for _, c := range []struct {
 		query           string

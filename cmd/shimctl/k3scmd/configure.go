@@ -8,9 +8,9 @@ import (
 	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"kineshim/cmd/shimctl/databasecmd"
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/k3shost"
+	"kineshim/databases/appsecret"
 	"kineshim/k3s/k3sconfig"
 	"kineshim/k3s/k3sdata"
 	"kineshim/k3s/k3ssetup"
@@ -65,7 +65,7 @@ func reportOutdatedSecrets(ctx context.Context, a *command.App, h k3shost.Host) 
 	}
 	defer n.Close()
 
-	databasecmd.ReportOutdatedSecrets(ctx, n, a.Stdout)
+	appsecret.ReportOutdated(ctx, n.Conn, a.Stdout)
 	return nil
 }
 

@@ -1,4 +1,4 @@
-package databasecmd
+package appsecret
 
 import (
 	"bytes"
@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	core "k8s.io/api/core/v1"
 
-	"kineshim/cmd/shimctl/internal/client"
 	"kineshim/k3s/k3sdata"
 	"kineshim/proto"
 	"kineshim/workloads/kube"
@@ -26,13 +26,13 @@ import (
 // secretsTimeout limits how long the check of the Secrets delays another command.
 const secretsTimeout = 15 * time.Second
 
-// ReportOutdatedSecrets prints a command for each Secret from create whose database has another
+// ReportOutdated prints a command for each Secret from create whose database has another
 // address, password or sslmode now.
-func ReportOutdatedSecrets(ctx context.Context, n *client.Node, out io.Writer) {
+func ReportOutdated(ctx context.Context, conn grpc.ClientConnInterface, out io.Writer) {
 	ctx, cancel := context.WithTimeout(ctx, secretsTimeout)
 	defer cancel()
 
-	commands, err := secretUpdates(ctx, n)
+	commands, err := secretUpdates(ctx, conn)
 	if commands != "" {
 		fmt.Fprint(out, "These Secrets have a database's old address, password or sslmode. While k3s is running, "+
 			"update them,\nwhich changes no database. Then restart the pods that use them.\n", commands)
@@ -43,8 +43,8 @@ func ReportOutdatedSecrets(ctx context.Context, n *client.Node, out io.Writer) {
 	}
 }
 
-func secretUpdates(ctx context.Context, n *client.Node) (commands string, err error) {
-	api := proto.NewDatabasesClient(n.Conn)
+func secretUpdates(ctx context.Context, conn grpc.ClientConnInterface) (commands string, err error) {
+	api := proto.NewDatabasesClient(conn)
 	databases, err := api.List(ctx, &proto.ListDatabasesRequest{})
 	if status.Code(err) == codes.Unimplemented { // that release has written no Secrets
 		return "", nil
@@ -53,19 +53,19 @@ func secretUpdates(ctx context.Context, n *client.Node) (commands string, err er
 		return "", err
 	}
 
-	virtual, err := virtualAddresses(ctx, n)
+	virtual, err := virtualAddresses(ctx, conn)
 	if err != nil {
 		return "", err
 	}
 
-	all, err := readSecrets(ctx, n)
+	all, err := readSecrets(ctx, conn)
 	if err != nil {
 		return "", err
 	}
 
 	for _, s := range all {
 		// Anyone may have written the annotation, so only a configured name gets into a command.
-		d := databases.Find(s.Annotations[databaseAnnotation])
+		d := databases.Find(s.Annotations[Annotation])
 		if !d.GetConfigured() {
 			continue
 		}
@@ -103,13 +103,13 @@ func hasOldSSLMode(s core.Secret, login *proto.DatabaseLogin) bool {
 		return false
 	}
 
-	have, want := uri.Query().Get("sslmode"), sslMode(login)
+	have, want := uri.Query().Get("sslmode"), SSLMode(login)
 	return (have == "disable" && want == "") || (have == "" && want == "disable")
 }
 
 // virtualAddresses asks the node again, because the command may have changed them since it connected.
-func virtualAddresses(ctx context.Context, n *client.Node) (map[string]bool, error) {
-	st, err := n.Control.Status(ctx, &proto.StatusRequest{})
+func virtualAddresses(ctx context.Context, conn grpc.ClientConnInterface) (map[string]bool, error) {
+	st, err := proto.NewControlClient(conn).Status(ctx, &proto.StatusRequest{})
 	if err != nil {
 		return nil, err
 	}
@@ -123,12 +123,12 @@ func virtualAddresses(ctx context.Context, n *client.Node) (map[string]bool, err
 
 // readSecrets prefers the datastore, which answers while k3s is stopped. Only the API server can
 // read encrypted Secrets.
-func readSecrets(ctx context.Context, n *client.Node) ([]core.Secret, error) {
-	if all, err := storedSecrets(ctx, etcdserverpb.NewKVClient(n.Conn)); err == nil {
+func readSecrets(ctx context.Context, conn grpc.ClientConnInterface) ([]core.Secret, error) {
+	if all, err := storedSecrets(ctx, etcdserverpb.NewKVClient(conn)); err == nil {
 		return all, nil
 	}
 
-	admin, _, err := setup.Admin(ctx, etcdserverpb.NewKVClient(n.Conn), kubeconfig.K3sAdmin)
+	admin, _, err := setup.Admin(ctx, etcdserverpb.NewKVClient(conn), kubeconfig.K3sAdmin)
 	if err != nil {
 		return nil, err
 	}
@@ -155,7 +155,7 @@ func storedSecrets(ctx context.Context, kv etcdserverpb.KVClient) (ours []core.S
 		if err != nil {
 			return nil, err
 		}
-		if len(found) == 1 && found[0].Annotations[databaseAnnotation] != "" {
+		if len(found) == 1 && found[0].Annotations[Annotation] != "" {
 			ours = append(ours, found[0])
 		}
 	}
