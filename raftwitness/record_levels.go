@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"kineshim/internal/health"
 	"kineshim/internal/record"
 	"kineshim/internal/version"
 	"kineshim/raftwitness/incarnation"
@@ -21,13 +22,20 @@ import (
 // were down.
 
 // checkVersion records which version the voter runs, and returns an error if that is too old to
-// take part.
+// take part. That is never a breach, so the voter returns after its upgrade.
 func (n *Node) checkVersion(server string, c incarnation.Claim) error {
 	p := record.Program{Version: c.Version, Level: c.UnderstoodLevel()}
 	required := n.group.RequiredLevel()
+	tooOld := n.checkServerVersion(n.memberOf(server), c.Version)
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.programs[server] = p
+	if tooOld != nil {
+		n.refusals[server] = refused{why: tooOld.Error(), at: time.Now(), kind: health.TooOld}
+		return tooOld
+	}
+
 	if p.Level >= required {
 		delete(n.refusals, server)
 		return nil
@@ -37,6 +45,15 @@ func (n *Node) checkVersion(server string, c incarnation.Claim) error {
 		server, versionOf(p), required)
 	n.refusals[server] = refused{why: why, at: time.Now()}
 	return errors.New(why)
+}
+
+// checkServerVersion applies version.Oldest, but only between the two servers. Each of them then still
+// has a majority with the witness, so the one with the newest data can serve.
+func (n *Node) checkServerVersion(m record.Member, reported string) error {
+	if n.cfg.Identity.Role != record.Data || m.Role != record.Data {
+		return nil
+	}
+	return version.CheckServer(m.Name, reported)
 }
 
 func versionOf(p record.Program) string {

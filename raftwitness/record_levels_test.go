@@ -11,15 +11,17 @@ import (
 	"time"
 
 	"kineshim/internal/record"
+	"kineshim/internal/health"
+	"kineshim/internal/version"
 	"kineshim/raftwitness/incarnation"
 	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/votertest"
 	"kineshim/testkit/testenv"
 )
 
-// firstVersion is how the first released version differs, as far as levels are concerned.
-var firstVersion = &OlderVersion{
-	Claims: func(c *incarnation.Claim) { c.Version, c.Level, c.Statement = "", 0, nil },
+// levelOne imitates a supported version that only knows level 1.
+var levelOne = &OlderVersion{
+	Claims: func(c *incarnation.Claim) { c.Version, c.Level = version.Oldest, 1 },
 	Decode: func(b []byte) (record.Command, error) {
 		c, err := record.Decode(b)
 		if err == nil && slices.Contains([]record.Kind{record.Raise, record.Migrate}, c.Kind) {
@@ -60,14 +62,14 @@ func TestVersionsMixUntilTheLevelIsRaised(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, votertest.Promise)
 	for _, name := range votertest.Names {
-		c.nodes[name].cfg.Older = firstVersion
+		c.nodes[name].cfg.Older = levelOne
 		c.start(name)
 	}
 	c.initialize()
 	for _, name := range []string{"w", "b", "a"} {
 		testenv.Until(t, name+" is older than the level", func() bool {
 			err := c.raise()
-			return errors.Is(err, record.ErrNotAllowed) && strings.Contains(err.Error(), "runs an older version")
+			return errors.Is(err, record.ErrNotAllowed) && strings.Contains(err.Error(), "doesn't understand level 2")
 		})
 		c.version(name, nil)
 		c.lead(other(c.leader()))
@@ -102,7 +104,7 @@ func TestVersionsMixUntilTheLevelIsRaised(t *testing.T) {
 func (c *testCluster) isTooOld(name string) {
 	c.t.Helper()
 	testenv.Until(c.t, name+" is refused", func() bool {
-		return strings.Contains(c.node(c.leader()).Status().Apart[name], "an older version, which doesn't understand level 2")
+		return strings.Contains(c.node(c.leader()).Status().Apart[name], "which doesn't understand level 2")
 	})
 }
 
@@ -116,7 +118,7 @@ func TestOutdatedVoterReturnsAfterItsUpgrade(t *testing.T) {
 			c.lead("a")
 			c.raised()
 			c.agree()
-			c.version(name, firstVersion) // with Raise in its log
+			c.version(name, levelOne) // with Raise in its log
 			c.isTooOld(name)
 			if r, _ := c.node("a").Record(); !r.Paired() {
 				t.Fatal("not paired")
@@ -134,6 +136,32 @@ func TestOutdatedVoterReturnsAfterItsUpgrade(t *testing.T) {
 			c.sameRecord()
 			testenv.Until(t, "nobody is apart", func() bool { return len(c.node(c.leader()).Status().Apart) == 0 })
 		})
+	}
+}
+
+var beforeOldest = &OlderVersion{Claims: func(c *incarnation.Claim) { c.Version = "0.6.0" }, Decode: record.Decode}
+
+func TestServerBeforeOldest_IsOnlyRefusedByTheOtherServer(t *testing.T) {
+	t.Parallel()
+	c, _ := startCluster(t, votertest.Promise)
+	c.initialize()
+	c.version("w", beforeOldest)
+	c.agree()
+
+	c.version("b", beforeOldest)
+	c.version("w", nil)
+	testenv.Until(t, "a refuses b", func() bool { return c.node("a").Status().Exclusions["b"] == health.TooOld })
+
+	c.stop("a")
+	testenv.Until(t, "b leads with the witness", func() bool { return c.node("b").LeaseLeft() > 0 })
+
+	c.version("b", nil)
+	c.start("a")
+	c.agree()
+	for _, name := range votertest.Names {
+		if void := c.node(name).Void(); void != nil {
+			t.Errorf("%s is void: %+v", name, void)
+		}
 	}
 }
 
@@ -156,7 +184,7 @@ func TestOutdatedVoterNeverSeesTheRaise(t *testing.T) {
 	c.initialize()
 	c.lead("a")
 	c.agree()
-	c.version("w", firstVersion)
+	c.version("w", levelOne)
 	c.agree()
 	testenv.Until(t, "a leads, and w follows", func() bool {
 		c.lead("a")
@@ -212,7 +240,7 @@ func TestLostRaiseHasNoEffect(t *testing.T) {
 	if level := a.group.RequiredLevel(); level != 1 {
 		t.Errorf("a requires level %d", level)
 	}
-	c.version("w", firstVersion)
+	c.version("w", levelOne)
 	c.agree()
 }
 
@@ -226,7 +254,7 @@ func TestNewWitnessOfAnOlderVersionGetsNoVote(t *testing.T) {
 	c.stop("w")
 	id := c.replaceInRecord("w")
 	c.join(id)
-	c.version("w", firstVersion)
+	c.version("w", levelOne)
 	c.isTooOld("w")
 	c.counts(c.ids["a"].ServerID, c.ids["b"].ServerID)
 	c.version("w", nil)

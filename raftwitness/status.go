@@ -1,6 +1,7 @@
 package raftwitness
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -118,8 +119,8 @@ func (n *Node) programsOf(peers []member.Peer) map[string]record.Program {
 type refused struct {
 	why string
 	at  time.Time
-	// disowned: it is this voter that was probably replaced.
-	disowned bool
+	// kind is health.Refused if it is empty.
+	kind health.Exclusion
 }
 
 // refusedFor is how long a voter counts as refused after its last attempt. A leader calls every
@@ -152,9 +153,7 @@ func (n *Node) apart() (reasons map[string]string, kinds map[string]health.Exclu
 		if time.Since(r.at) > refusedFor {
 			delete(n.refusals, server)
 		} else if p, ok := n.voterOf(server); ok {
-			if reasons[p.Name], kinds[p.Name] = r.why, health.Refused; r.disowned {
-				kinds[p.Name] = health.Disowned
-			}
+			reasons[p.Name], kinds[p.Name] = r.why, cmp.Or(r.kind, health.Refused)
 		}
 	}
 	return reasons, kinds

@@ -94,9 +94,15 @@ func (n *Node) noteDisowned(m record.Member, address string, err error) {
 	if _, leader := n.raft.LeaderWithID(); why == nil || leader != "" {
 		return
 	}
+
+	refusal := refused{why: why.Error(), at: time.Now()}
+	if errors.Is(why, errDisowned) {
+		refusal.kind = health.Disowned
+	}
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.refusals[m.ServerID] = refused{why.Error(), time.Now(), errors.Is(why, errDisowned)}
+	n.refusals[m.ServerID] = refusal
 }
 
 var errDisowned = errors.New(health.PhraseDisowned)

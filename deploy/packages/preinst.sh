@@ -92,6 +92,38 @@ may_be_member() {
 	esac
 }
 
+# too_old reads a status as JSON, and prints the running members that last reported a version before
+# 0.7.0. That is the test of checks.RequireRecentVersions. All releases indent the status alike.
+too_old() {
+	awk -F '"' '
+		function is_too_old(v) {
+			is_commit = v ~ /^[0-9a-f]+(-dirty)?$/ && index(v "-", "-") > 7
+			return is_commit || v ~ /^(dev$|v?0\.[0-6]\.|0\.7\.0-)/ || (v == "" && has_level)
+		}
+		/^  "/ { in_nodes = $2 == "nodes" }
+		!in_nodes { next }
+		/^    [{]/ { version = ""; has_level = 0 }
+		/^      "name"/ { name = $4 }
+		/^      "reachable"/ { is_running = /true/ }
+		/^      "level": [1-9]/ { has_level = 1 }
+		/^      (  )?"version"/ && $4 != "" { version = $4 }
+		/^    [}]/ && is_running && is_too_old(version) { print "  " name " " version }'
+}
+
+# After its next restart, which may be unattended, this server would refuse such a server. A stopped
+# kineshim gives no status, so an upgrade with all members stopped passes.
+members=$(@PREFIX@/bin/shimctl status -o json 2>/dev/null </dev/null | too_old)
+if [ -n "$members" ]; then
+	cat >&2 <<-END
+		kineshim: nothing was installed, because these members run a version before 0.7.0:
+		$members
+		Either upgrade all three members to 0.7.0 first, and restart them in turn.
+		Or stop k3s and kineshim on both servers and raftwitness on the witness, install, and start them again.
+		If the other server already has this version, stop kineshim only here, and install the package again.
+	END
+	exit 1
+fi
+
 # The new version wouldn't start with such a file, and nobody may be there at the next reboot.
 if [ -f "$config" ]; then
 	text=$(in_utf8)

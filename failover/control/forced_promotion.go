@@ -11,6 +11,7 @@ import (
 	"kineshim/failover/decide"
 	"kineshim/failover/state"
 	"kineshim/internal/damage"
+	"kineshim/internal/health"
 	"kineshim/internal/record"
 	pb "kineshim/proto"
 )
@@ -49,6 +50,8 @@ func previewForcedPromotion(n *datanode.Node) *pb.PreviewForceResponse {
 	}
 	p := v.Peer.Last
 	switch {
+	case refusesOther(v):
+		return no("%s", v.Raft.Apart[v.Other])
 	case !in.Record.Initialized():
 		return no("the cluster is not initialized yet")
 	case in.Record.Primary == n.Self:
@@ -94,6 +97,11 @@ func previewForcedPromotion(n *datanode.Node) *pb.PreviewForceResponse {
 	}
 	r.Confirm = confirmToken(in.Record, n.Instance, r)
 	return r
+}
+
+// refusesOther reports whether the other server is running, and only needs an upgrade to take part.
+func refusesOther(v *datanode.View) bool {
+	return v.Raft.Exclusions[v.Other] == health.TooOld && !v.In.Peer.Refused
 }
 
 // corruptWAL returns the finding about a corrupt record; zero if there is none.

@@ -144,6 +144,8 @@ func mayReplace(n *datanode.Node, q *pb.ReplaceRequest) *pb.ReplaceResponse {
 		return no("%q is not host:port", q.Address)
 	case v.Requests.Replace != "":
 		return no("%s is being replaced at the moment", v.Requests.Replace)
+	case third == n.Other && refusesOther(v):
+		return no("%s", v.Raft.Apart[third])
 	case !in.Raft.Leads() || in.Local.Role != decide.Primary:
 		return no("%s has no majority, or isn't serving. %s must be reachable, because a majority has to record "+
 			"the change. If %s is permanently lost too, use shimctl serve --alone", n.Self, third, third)

@@ -140,6 +140,8 @@ func aloneRefused(v *datanode.View, rec *record.Record, verdict *pb.Verdict, sur
 		return fmt.Sprintf("%s is excluded from the cluster, while %s is a member and responds. "+
 			"If %s is serving, run there: shimctl node replace %[1]s. "+
 			"If it can't serve, stop kineshim there first and keep it off", v.Self, survivor, v.Other)
+	case refusesOther(v):
+		return s.Apart[v.Other]
 	case !rec.Initialized():
 		return v.Self + " has no cluster record: it has never been part of a serving cluster"
 	case len(rec.Voters()) == 1 && verdict == nil:

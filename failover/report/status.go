@@ -14,6 +14,7 @@ import (
 	"kineshim/internal/health"
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
+	"kineshim/internal/version"
 	pb "kineshim/proto"
 )
 
@@ -189,8 +190,14 @@ func notePrograms(r *pb.StatusResponse, rs *state.RaftStatus) []string {
 		if v := n.GetState().GetVersion(); v != "" {
 			n.Version = v
 		}
-		if n.IsOutdated(r) {
-			n.Health = "its version is too old to take part"
+
+		const tooOld = "its version is too old to take part"
+		switch {
+		case rs.Exclusions[n.Name] == health.TooOld: // its state still arrives, so it is reachable
+			n.Health, n.Exclusion = tooOld, string(health.TooOld)
+			why = append(why, version.Describe(n.Name, n.Version))
+		case n.IsOutdated(r):
+			n.Health = tooOld
 			why = append(why, n.Name+" runs an older version, which no longer understands the cluster record: upgrade it")
 		}
 	}

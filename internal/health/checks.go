@@ -140,8 +140,8 @@ var datastoreChecks = []Check{
 			"[re-enroll the member](../operate/replace.md); see also [this server is out of the " +
 			"cluster](emergency.md#this-server-is-out-of-the-cluster)."},
 	{Code: MemberOutdated, Scope: EachMember, Impact: NotArmed, Explains: true,
-		Meaning: "A member was downgraded after `upgrade-finish`, and can't take part.",
-		Remedy:  "[Upgrade it again](../operate/upgrade.md#roll-back)."},
+		Meaning: "A server runs a release before 0.7.0, or a member was downgraded after `upgrade-finish`.",
+		Remedy:  "[Upgrade it](../operate/upgrade.md#a-server-was-left-behind). It keeps its data."},
 	{Code: MemberUnreachable, Scope: EachMember, Impact: NotArmed, Grace: reboot, Explains: true,
 		ImpliedBy: []Code{MemberOutdated, MemberExcluded, ServerSwitchedOff},
 		Meaning: "A member is down, a firewall blocks it, or it has a " +

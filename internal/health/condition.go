@@ -214,6 +214,8 @@ const (
 	// Disowned: it has a certificate authority that the reporting member lacks, so that one was probably
 	// replaced.
 	Disowned Exclusion = "disowned"
+	// TooOld: it is the other server, and runs a version that the reporting one refuses.
+	TooOld Exclusion = "too_old"
 	// Refused: one of the two refuses the other.
 	Refused Exclusion = "refused"
 )

@@ -87,15 +87,6 @@ func (v view) included(n *pb.NodeStatus) health.Condition {
 	return c.Do(explanation)
 }
 
-func (v view) current(n *pb.NodeStatus) health.Condition {
-	name := n.GetName()
-	if !n.IsOutdated(v.StatusResponse) {
-		return health.Pass(health.MemberOutdated, name)
-	}
-	return health.Fail(health.MemberOutdated, name, "%s runs a version that is too old.", name).Do(fmt.Sprintf(
-		"install the other members' version on %s and restart it, so that it can rejoin (shimctl upgrade-check)", name))
-}
-
 func (v view) postgres(n *pb.NodeStatus) health.Condition {
 	name, s := n.GetName(), n.GetState()
 	role, p := s.GetRole(), s.GetProgress()

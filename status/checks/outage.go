@@ -18,6 +18,11 @@ const longElection = 20 * time.Second
 
 // withPlan adds the advice to an outage.
 func (v view) withPlan(c health.Condition) health.Condition {
+	// A refused server is running and has its data, so nothing has to be given up.
+	if refused := RefusedServer(v.StatusResponse); refused != nil {
+		return c.Do(UpgradeRefused(refused)).AsPlan("")
+	}
+
 	isNew := v.GetPrimary() == "" && !v.Member(v.GetNode()).GetState().GetDataComplete()
 
 	switch {

@@ -117,10 +117,8 @@ func (n *node) buildEndpoint(peer *grpc.ClientConn) error {
 		},
 		MaxRequestBytes: n.cfg.Native.MaxRequestBytes, MaxWait: n.cfg.MaxWait,
 		Answered: n.observed.Metrics.Answered, Streamed: n.observed.Metrics.Streamed,
-		Restarting: n.alarms.RecordEngineRestart,
-		DialOptions: []grpc.DialOption{
-			grpc.WithTransportCredentials(n.peerCredentials()), grpc.WithContextDialer(n.hosts.DialContext),
-		},
+		Restarting:  n.alarms.RecordEngineRestart,
+		DialOptions: n.peerDialOptions(),
 	}
 	if n.cfg.Engine == config.EngineKine {
 		options.Engine = KineEngine
@@ -161,11 +159,16 @@ func (n *node) newReplica() *replica.Replica {
 	})
 }
 
+// peerDialOptions apply to every connection to the other data node.
+func (n *node) peerDialOptions() []grpc.DialOption {
+	return append(n.peerGuard.DialOptions(),
+		grpc.WithTransportCredentials(n.peerCredentials()), grpc.WithContextDialer(n.hosts.DialContext))
+}
+
 // dialPeer connects to the other data node.
 func (n *node) dialPeer() (*grpc.ClientConn, error) {
-	// Proxies in the environment are for webhooks.
-	return grpc.NewClient("passthrough:///"+n.cfg.Members[n.cfg.Other()].Peer, grpc.WithNoProxy(),
-		grpc.WithTransportCredentials(n.peerCredentials()), grpc.WithContextDialer(n.hosts.DialContext),
+	options := append(n.peerDialOptions(),
+		grpc.WithNoProxy(), // proxies in the environment are for webhooks
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: peerBackoff / 4, Multiplier: 1.6, MaxDelay: peerBackoff},
 			MinConnectTimeout: time.Second,
@@ -175,6 +178,7 @@ func (n *node) dialPeer() (*grpc.ClientConn, error) {
 		}),
 		// A dynamic window would cost a ping for nearly every response.
 		grpc.WithStaticStreamWindowSize(peerWindow), grpc.WithStaticConnWindowSize(peerWindow))
+	return grpc.NewClient("passthrough:///"+n.cfg.Members[n.cfg.Other()].Peer, options...)
 }
 
 // admitsFirstRelease reports whether the record's level may still allow a member to run 0.1.0.

@@ -87,7 +87,8 @@ func (n *node) startRemoteControl(context.Context) (stop func() error, err error
 // newPeerServer creates a server for the other data node.
 func (n *node) newPeerServer() serverswap.Successor {
 	identity := n.servers.peerConns.Credentials(n.certs.Credentials.Server(n.members.IsDataNode))
-	peer := grpc.NewServer(append(n.endpoint.PeerServerOptions(), grpc.Creds(identity))...)
+	options := append(n.peerGuard.ServerOptions(), n.endpoint.PeerServerOptions()...)
+	peer := grpc.NewServer(append(options, grpc.Creds(identity))...)
 	n.endpoint.Register(peer)
 	pb.RegisterPeerServer(peer, control.PeerServer{Node: n.agent.Node, Enroller: n.enroller})
 	pb.RegisterAuthorityPeerServer(peer, certs.PeerServer{Renewer: n.renewer})

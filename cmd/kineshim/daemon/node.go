@@ -34,6 +34,7 @@ import (
 	"kineshim/kineshim/native/replica"
 	"kineshim/node/etcdcluster"
 	"kineshim/node/monitoring"
+	"kineshim/node/peerguard"
 	"kineshim/node/ports"
 	"kineshim/node/vips"
 	"kineshim/postgres"
@@ -214,6 +215,7 @@ type node struct {
 	alarms     *monitoring.Alarms
 	raft       *raftwitness.Node
 	peer       *grpc.ClientConn // to the other data node
+	peerGuard  peerguard.Guard
 	observed   *monitoring.Node
 	agent      *failover.Agent
 	peerURLs   *etcdcluster.PeerURLs

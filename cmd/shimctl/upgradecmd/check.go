@@ -133,8 +133,13 @@ func checkUpgrade(st *proto.StatusResponse, to string) upgrade {
 		m.Done = version.Name(m.Version) == version.Name(to)
 		u.Members = append(u.Members, m)
 	}
-	u.next(st)
-	u.Why = append(u.Why, restartBlockers(st, u)...)
+
+	if refused := checks.RefusedServer(st); refused != nil { // nothing improves before its upgrade
+		u.Next, u.Member, u.Do = upgradeAMember, refused.GetName(), checks.UpgradeRefused(refused)
+	} else {
+		u.next(st)
+		u.Why = append(u.Why, restartBlockers(st, u)...)
+	}
 	u.Safe = len(u.Why) == 0
 	return u
 }
@@ -188,6 +193,9 @@ func installOn(m upgradeMember, to string) string {
 
 // restartBlockers returns why the next step, or any other restart of a member, must wait.
 func restartBlockers(st *proto.StatusResponse, u upgrade) []string {
+	if err := u.checkDistance(st); err != nil {
+		return []string{err.Error()}
+	}
 	if why, decided := remoteWitnessBlockers(st, u); decided {
 		return why
 	}
@@ -208,6 +216,24 @@ func restartBlockers(st *proto.StatusResponse, u upgrade) []string {
 		why = append(why, "in progress: "+st.GetBusy())
 	}
 	return append(why, checks.Report(st).Why()...)
+}
+
+// checkDistance fails if the upgrade or rollback would make one server refuse the other.
+func (u *upgrade) checkDistance(st *proto.StatusResponse) error {
+	for _, m := range u.Members {
+		if m.Role == proto.WitnessRole || m.Version == "" {
+			continue
+		}
+
+		switch {
+		case u.Version == version.Version && version.IsTooOld(m.Version):
+			return checks.RequireRecentVersions(st)
+		case m.Version == version.Version && version.IsTooOld(u.Version):
+			return fmt.Errorf("%s would refuse a server that runs %s: roll back to %s first",
+				m.Name, u.Version, version.Oldest)
+		}
+	}
+	return nil
 }
 
 // versionOf returns the member's version; "" if it isn't known.

@@ -96,6 +96,22 @@ func TestUpgradeCheck_ShowsNextStep(t *testing.T) {
 	}
 }
 
+func TestUpgradeCheck_RefusesToSkipARelease(t *testing.T) {
+	now := version.Version
+	for _, c := range []struct{ servers, witness, to, why string }{
+		{"0.6.0", "0.6.0", now, "Upgrade through 0.7.0, or with all members stopped"},
+		{"0.6.0", "0.6.0", "0.7.0", ""},
+		{"0.7.0", "0.6.0", now, ""}, // the witness is next
+		{now, now, "0.7.0", ""},
+		{now, now, "0.6.0", "roll back to 0.7.0 first"},
+	} {
+		u := checkUpgrade(running(2, c.servers, c.servers, c.witness)(), c.to)
+		if u.Safe != (c.why == "") || !strings.Contains(strings.Join(u.Why, "\n"), c.why) {
+			t.Errorf("%+v: safe = %t, because %q", c, u.Safe, u.Why)
+		}
+	}
+}
+
 func TestUpgradeCheck_PrefersNodeWithAllVersions(t *testing.T) {
 	old, knows := Serve(t, &FakeNode{OnStatus: Always(Paired())}),
 		Serve(t, &FakeNode{OnStatus: Always(running(1, "old", "new", "new")())})
@@ -155,7 +171,7 @@ func TestUpgradeCheck_NamesReleasesByNumber(t *testing.T) {
 		shimctl.Invoke(t, s, "", "upgrade-check", "--to", to).Expect(t, exitcode.OK, "0.1.0  to be upgraded to 0.2.0",
 			"standby  0.2.0  done", "witness  0.2.0  done", "next: shimctl promote b")
 	}
-	shimctl.Invoke(t, s, "", "upgrade-check", "-o", "json").Expect(t, exitcode.OK, `"version": "0c863f4"`)
+	shimctl.Invoke(t, s, "", "upgrade-check", "-o", "json").Expect(t, exitcode.Unsafe, `"version": "0c863f4"`)
 	shimctl.Invoke(t, s, "", "version").Expect(t, exitcode.OK, "\na        0.1.0", "\nw        0.2.0")
 }
 
