@@ -9,11 +9,13 @@ import (
 	"regexp"
 	"testing"
 
-	"kineshim/cmd/kineshim/daemon"
+	"google.golang.org/grpc"
+
 	"kineshim/internal/config"
 	"kineshim/internal/netio/hostcache"
 	"kineshim/internal/pki"
 	"kineshim/kineshim"
+	"kineshim/kineshim/kine"
 	"kineshim/kineshim/native"
 	"kineshim/node/etcdcluster"
 	"kineshim/postgres"
@@ -21,8 +23,6 @@ import (
 	"kineshim/status/monitor"
 	"kineshim/status/monitor/nodemetrics"
 	"kineshim/testkit/surface"
-
-	"google.golang.org/grpc"
 )
 
 func TestReleasesAreKept(t *testing.T) {
@@ -95,7 +95,7 @@ func (unserved) Route() kineshim.Route { return kineshim.Route{} }
 // etcdAPI is what clients of etcd find at client_listen.
 func etcdAPI(t *testing.T, metrics http.Handler) (items []string) {
 	e, err := kineshim.New(kineshim.Options{Node: "a", Gate: unserved{}, Router: unserved{},
-		MaxWait: -1, Engine: daemon.KineEngine, Log: slog.New(slog.DiscardHandler)})
+		MaxWait: -1, Engine: kine.StartUnlessProtected, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}

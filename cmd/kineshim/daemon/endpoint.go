@@ -22,6 +22,7 @@ import (
 	"kineshim/internal/process/memory"
 	"kineshim/internal/version"
 	"kineshim/kineshim"
+	"kineshim/kineshim/kine"
 	"kineshim/kineshim/native"
 	"kineshim/kineshim/native/compaction"
 	"kineshim/kineshim/native/replica"
@@ -121,7 +122,7 @@ func (n *node) buildEndpoint(peer *grpc.ClientConn) error {
 		DialOptions: n.peerDialOptions(),
 	}
 	if n.cfg.Engine == config.EngineKine {
-		options.Engine = KineEngine
+		options.Engine = kine.StartUnlessProtected
 	} else {
 		n.replica = n.newReplica()
 		options.Engine, options.Replica = n.replica.Factory(), n.replica

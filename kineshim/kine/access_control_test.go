@@ -1,4 +1,4 @@
-package daemon
+package kine
 
 import (
 	"errors"
@@ -13,7 +13,7 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-func TestKineEngine_RefusesAccessControl(t *testing.T) {
+func TestStartUnlessProtected_RefusesAccessControl(t *testing.T) {
 	pgtest.Require(t)
 	pg := pgtest.New(t)
 	must := func(err error) {
@@ -43,7 +43,7 @@ func TestKineEngine_RefusesAccessControl(t *testing.T) {
 		must(s.Write(kinetable.Batch{Access: wire}))
 		must(s.Done())
 		must(s.Close())
-		e, err := KineEngine(t.Context(), engine.Session{
+		e, err := StartUnlessProtected(t.Context(), engine.Session{
 			Epoch: 1, Generation: 1, SocketDir: pg.Dir, Port: pgtest.Port, Log: log,
 			DSN: func(dir string) string { return pg.DSNAt("guarded", dir) },
 		})

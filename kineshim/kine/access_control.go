@@ -1,4 +1,4 @@
-package daemon
+package kine
 
 import (
 	"context"
@@ -6,7 +6,6 @@ import (
 
 	"kineshim/kineshim/auth"
 	"kineshim/kineshim/engine"
-	"kineshim/kineshim/kine"
 	"kineshim/kineshim/kinetable"
 )
 
@@ -15,8 +14,9 @@ var errAccessControl = errors.New("access control is enabled (etcdctl auth enabl
 	"every client could read and change everything. " +
 	"Start with engine: native and disable access control (etcdctl auth disable) before you return to kine")
 
-// KineEngine starts kine's engine, which has no access control.
-func KineEngine(ctx context.Context, s engine.Session) (engine.Engine, error) {
+// StartUnlessProtected is Start for a data node. It fails if the native engine has left access control
+// enabled.
+func StartUnlessProtected(ctx context.Context, s engine.Session) (engine.Engine, error) {
 	stored, err := kinetable.StoredAccess(ctx, s.DSN(s.SocketDir))
 	if err != nil {
 		return nil, err
@@ -30,5 +30,5 @@ func KineEngine(ctx context.Context, s engine.Session) (engine.Engine, error) {
 			return nil, errAccessControl
 		}
 	}
-	return kine.Start(ctx, s)
+	return Start(ctx, s)
 }
