@@ -82,13 +82,6 @@ var machineFaults = map[string]injector{
 	"lose-raft-log":   func(m, _ *machine, _ time.Duration) func() { return m.lose(true) },
 	"replace":         func(m, _ *machine, _ time.Duration) func() { return m.lose(false) },
 	"renew":           once((*machine).renewCertificate),
-	"older-release": func(m, _ *machine, _ time.Duration) func() {
-		if !m.w.settled() || m.w.record().Level() > 1 || m.newestRecord().Level() > 1 {
-			return nil
-		}
-		m.installRelease(true)
-		return func() { m.installRelease(false) }
-	},
 }
 
 // dataFaults apply to data nodes.

@@ -43,7 +43,7 @@ type machine struct {
 	lowDisk, fullDisk, readOnly, vipDown int
 	// lossy: its Raft connections lose packets.
 	lossy bool
-	// older: it runs the first release, which knows only level 1 of the record.
+	// older means that it runs levelOneVersion.
 	older bool
 	// lost: the member is gone, and an operator has yet to replace it. retired: it must stay off
 	// until then.

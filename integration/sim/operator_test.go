@@ -135,7 +135,7 @@ func (m *machine) stop(d time.Duration) {
 	})
 }
 
-// installRelease restarts the member with the first release, or with this one.
+// installRelease restarts the member with levelOneVersion, or with this version.
 func (m *machine) installRelease(older bool) {
 	if running := m.process != nil; m.older != older {
 		m.kill(false)

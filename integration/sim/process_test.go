@@ -134,7 +134,7 @@ func (p *process) openVoter() (err error) {
 		cfg.Certify = p.certs.SignMemberRequest
 	}
 	if m.older {
-		cfg.Older = firstRelease
+		cfg.Older = levelOneVersion
 	}
 	p.voter, err = raftwitness.Open(cfg)
 	opened.Store(true)
@@ -159,8 +159,9 @@ func (p *process) loadCertificates() (err error) {
 	return nil
 }
 
-var firstRelease = &raftwitness.OlderVersion{
-	Claims: func(c *incarnation.Claim) { c.Version, c.Level, c.Statement = "", 0, nil },
+// levelOneVersion differs from this version only in the levels that it understands.
+var levelOneVersion = &raftwitness.OlderVersion{
+	Claims: func(c *incarnation.Claim) { c.Level = 1 },
 	Decode: func(b []byte) (record.Command, error) {
 		c, err := record.Decode(b)
 		if err == nil && (c.Kind == record.Raise || c.Kind == record.Migrate) {

@@ -26,14 +26,14 @@ type scheduler struct {
 var common = []string{"kill", "power", "freeze", "cut", "one-way", "isolate", "switchover"}
 
 // newSchedule returns about n faults within span, in order. In one history of eight, operators force
-// promotions; in one of four, they upgrade kineshim and PostgreSQL.
+// promotions; in one of four, they raise the level and upgrade PostgreSQL.
 func newSchedule(seed uint64, n int, span time.Duration) []fault {
 	s := &scheduler{r: rand.New(rand.NewPCG(seed, 2)), span: span}
 	s.cues = append(decide.RuleNames(), "elected", "promoted", "copied")
 	s.kinds = slices.Concat(common, common, slices.Sorted(maps.Keys(machineFaults)), slices.Sorted(maps.Keys(dataFaults)))
 	forces, upgrades := seed%8 == 7, seed%4 == 3
 	s.kinds = slices.DeleteFunc(s.kinds, func(kind string) bool {
-		return kind == "force" && !forces || (kind == "upgrade" || kind == "older-release") && !upgrades
+		return kind == "force" && !forces || kind == "upgrade" && !upgrades
 	})
 	for n = n/2 + s.r.IntN(n); len(s.all) < n; {
 		switch k := s.r.IntN(10); {

@@ -41,7 +41,8 @@ type options struct {
 	// catchUpTakes is how long a standby receives nothing new after it has connected, as on a slow
 	// link: streaming resumes at the beginning of a WAL segment.
 	catchUpTakes time.Duration
-	// upgraded: the cluster is at level 1, because its witness ran 0.1.0 until it was first armed.
+	// upgraded means that the record is at level 1, as 0.1.0 and 0.2.0 have stored it. For that, the
+	// witness runs levelOneVersion until the cluster is first armed.
 	upgraded bool
 	// remote: the witness is outside the site, and must never dial.
 	remote bool
