@@ -10,8 +10,12 @@ config=/etc/kineshim/kineshim.yaml
 # in_utf8 prints the configuration, which Windows editors may have saved as UTF-16.
 in_utf8() {
 	case "$(od -An -tx1 -N2 "$config" | tr -d ' ')" in
-	fffe | ??00) iconv -f UTF-16LE -t UTF-8 "$config" ;;
-	feff | 00??) iconv -f UTF-16BE -t UTF-8 "$config" ;;
+	fffe) iconv -f UTF-16LE -t UTF-8 "$config" ;;
+	feff) iconv -f UTF-16BE -t UTF-8 "$config" ;;
+	??00 | 00??)
+		echo "kineshim: nothing was installed. $config is UTF-16 without a byte-order mark: save it as UTF-8" >&2
+		exit 1
+		;;
 	*) cat "$config" ;;
 	esac
 }
