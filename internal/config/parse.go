@@ -93,7 +93,8 @@ func refuseSecondDocument(text []byte) error {
 }
 
 const syntaxAdvice = `Look there and in the line before: indent with spaces, write ": " after a key, ` +
-	`close quotes and brackets, and quote a value that begins with a symbol, as in "[::1]:8008"`
+	`close quotes and brackets, and quote a value that begins with a symbol, as in "[::1]:8008". ` +
+	`Retype pasted text, which may have no-break spaces`
 
 // explainSyntax turns the library's error for invalid YAML into one for operators.
 func explainSyntax(text []byte, err error) error {
