@@ -5,6 +5,7 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"kineshim/testkit/testenv"
@@ -13,40 +14,57 @@ import (
 // root is the module's directory.
 const root = "../../.."
 
-func goList(t *testing.T, args ...string) string {
-	t.Helper()
+// goList returns a line with the path, the imports and all dependencies of each package, separated
+// by tabs. It runs only once, because loading the packages takes a while.
+var goList = sync.OnceValues(func() ([]byte, error) {
 	if err := testenv.DependOn(root); err != nil {
-		t.Fatal(err)
+		return nil, err
 	}
-
-	out, err := exec.CommandContext(t.Context(), "go", append([]string{"list", "-buildvcs=false"}, args...)...).Output()
-	if err != nil || len(out) == 0 {
-		t.Fatalf("go list %q: %v", args, err)
-	}
-	return string(out)
-}
-
-// dependencies returns all packages that a package of this module depends on.
-func dependencies(t *testing.T, pkg string) []string {
-	t.Helper()
-	deps := strings.Fields(goList(t, "-deps", "kineshim/"+pkg))
-	return deps[:len(deps)-1] // the package itself comes last
-}
+	const format = "{{.ImportPath}}\t{{join .Imports ` `}}\t{{join .Deps ` `}}"
+	return exec.Command("go", "list", "-buildvcs=false", "-f", format, root+"/...").Output()
+})
 
 // listPackages returns a field of go list, "Imports" or "Deps", for each package below the folders.
 func listPackages(t *testing.T, field string, folders ...string) map[string][]string {
 	t.Helper()
-	args := []string{"-f", `{{.ImportPath}} {{join .` + field + ` " "}}`}
-	for _, folder := range folders {
-		args = append(args, root+"/"+folder+"/...")
+	out, err := goList()
+	if err != nil {
+		t.Fatalf("go list: %v", err)
 	}
+	column := map[string]int{"Imports": 1, "Deps": 2}[field]
 
 	packages := map[string][]string{}
-	for line := range strings.Lines(goList(t, args...)) {
-		fields := strings.Fields(line)
-		packages[fields[0]] = fields[1:]
+	for _, folder := range folders {
+		found := false
+		for line := range strings.Lines(string(out)) {
+			columns := strings.Split(line, "\t")
+			if isWithin(columns[0], folder) {
+				packages[columns[0]], found = strings.Fields(columns[column]), true
+			}
+		}
+		if !found {
+			t.Fatalf("the folder %s has no packages", folder)
+		}
 	}
 	return packages
+}
+
+// dependencies returns all packages that a package of this module depends on. The pattern may end
+// in "/...".
+func dependencies(t *testing.T, pattern string) (all []string) {
+	t.Helper()
+	folder, isTree := strings.CutSuffix(pattern, "/...")
+	for pkg, deps := range listPackages(t, "Deps", folder) {
+		if isTree || pkg == "kineshim/"+folder {
+			all = append(all, deps...)
+		}
+	}
+	if len(all) == 0 {
+		t.Fatalf("go list names no dependency of %s", pattern)
+	}
+
+	slices.Sort(all)
+	return slices.Compact(all)
 }
 
 // isWithin reports whether an import path is in one of this module's folders.
