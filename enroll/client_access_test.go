@@ -41,6 +41,7 @@ func packageRefuses(t *testing.T, path, argument string) bool {
 }
 
 func TestCheckClientAccess_AgreesWithPackages(t *testing.T) {
+	testenv.Slow(t, "runs a script for hundreds of files")
 	testenv.Program(t, "iconv")
 	dir := t.TempDir()
 	path := filepath.Join(dir, "kineshim.yaml")
@@ -50,7 +51,7 @@ func TestCheckClientAccess_AgreesWithPackages(t *testing.T) {
 
 	type outcome struct{ hasKey, isMember, refused bool }
 	seen := map[outcome]int{}
-	for seed := range testenv.Seeds(800) {
+	for seed := range uint64(800) {
 		dataDir := []string{member, member, member, founder, newcomer}[seed%5]
 		text := savedFile(seed, dataDir)
 		cfg, err := config.ParseNode(path, text)

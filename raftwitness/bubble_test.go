@@ -22,6 +22,7 @@ import (
 	"kineshim/raftwitness/transport"
 	"kineshim/raftwitness/votertest"
 	"kineshim/testkit/memnet"
+	"kineshim/testkit/testenv"
 
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 )
@@ -344,7 +345,7 @@ func (b *bubble) wantAll(n *Node) {
 // Three real voters are crashed, cut off, delayed and restarted. Two of them never have a lease at
 // the same time, no committed change is lost, and after the failures a data node soon leads.
 func TestRealVotersInVirtualTime(t *testing.T) {
-	seeds, first := 8, uint64(1)
+	seeds, first := int(testenv.Seeds(8)), uint64(1)
 	if s := os.Getenv("BUBBLE_SEED"); s != "" { // replay: the same failures, if not the same order of goroutines
 		n, err := strconv.ParseUint(s, 10, 64)
 		if err != nil {

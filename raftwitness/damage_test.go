@@ -14,6 +14,7 @@ import (
 
 	"kineshim/raftwitness/transport"
 	"kineshim/raftwitness/votertest"
+	"kineshim/testkit/testenv"
 
 	"github.com/hashicorp/raft"
 )
@@ -53,7 +54,7 @@ func (b *bubble) tryOpen(name string) error {
 // One file of a follower is damaged. The follower then either has the right record, or refuses with
 // the remedy, or is refused by the others. The leader keeps its term and its lease.
 func TestDamagedFile_VoterRecoversOrRefuses(t *testing.T) {
-	for seed := range votertest.DamageSeeds(24) {
+	for seed := range votertest.DamageSeeds(testenv.Seeds(24)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			inLedBubble(t, seed, func(t *testing.T, b *bubble) { b.damageFollower(rand.New(rand.NewPCG(seed, 47))) })
 		})

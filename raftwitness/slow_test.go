@@ -113,7 +113,12 @@ func (b *bubble) takesOver(name string, limit time.Duration) {
 }
 
 func TestSlowVoters_FailoverFinishes(t *testing.T) {
-	inSlowBubbles(t, slices.Concat(withinReach, beyondReach), func(t *testing.T, b *bubble, s slowness) {
+	cases := slices.Concat(withinReach, beyondReach)
+	if testing.Short() {
+		cases = sample(cases)
+	}
+
+	inSlowBubbles(t, cases, func(t *testing.T, b *bubble, s slowness) {
 		b.isolate("a")
 		b.takesOver("b", s.limit)
 	})

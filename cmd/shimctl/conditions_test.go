@@ -25,10 +25,12 @@ import (
 	"kineshim/status/monitor/nodemetrics"
 	"kineshim/status/overview"
 	"kineshim/status/statuspage"
+	"kineshim/testkit/testenv"
 )
 
 // Each code reaches each place where an operator may look. doctor's package has its part of this.
 func TestConditions_EveryCodeOnEverySurface(t *testing.T) {
+	testenv.Slow(t, "runs shimctl and a notifier for each check")
 	for _, check := range health.Checks {
 		t.Run(string(check.Code), func(t *testing.T) {
 			report, code, problem := healthtest.Report(check), string(check.Code), check.Impact != health.Notice

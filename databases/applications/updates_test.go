@@ -6,10 +6,12 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/testkit/testenv"
 )
 
 // Two servers exchange their reports, through every sequence of two combinations of packages.
 func TestUpdateCondition_NamesOnlyWhatBothServersHave(t *testing.T) {
+	testenv.Slow(t, "tries every change of both servers")
 	const unreadable, current, refused = "unreadable", "", "vector@2;reboot"
 	states := []string{unreadable, current, refused, "vector@2", "vector@3"}
 	var pairs [][2]string

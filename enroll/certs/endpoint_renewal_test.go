@@ -13,6 +13,7 @@ import (
 	"kineshim/internal/pki"
 	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/votertest"
+	"kineshim/testkit/testenv"
 )
 
 var seeds = flag.Uint64("seeds", 12, "how many random histories TestEndpointRenewal_RandomHistories runs")
@@ -32,6 +33,7 @@ type history struct {
 // Servers crash between any two writes, stay down, are rolled back, and are replaced, while further renewals
 // begin. Clients never lose an endpoint, and after the printed remedies they trust no retired CA.
 func TestEndpointRenewal_RandomHistories(t *testing.T) {
+	testenv.Slow(t, "makes thousands of TLS handshakes")
 	var crashes []string
 	for seed := range *seeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {

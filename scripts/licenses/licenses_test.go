@@ -59,6 +59,7 @@ func TestCollect_GoInstallationWithoutLicense(t *testing.T) {
 
 // This fails as soon as a program links a module without a license, and not only at a release.
 func TestWrite_CoversTheProducts(t *testing.T) {
+	testenv.Slow(t, "lists the packages of all programs")
 	if err := testenv.DependOn("../.."); err != nil {
 		t.Fatal(err)
 	}

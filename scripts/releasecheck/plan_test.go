@@ -5,10 +5,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"kineshim/testkit/testenv"
 )
 
 func loadProject(t *testing.T) (plan, testSources) {
 	t.Helper()
+	testenv.Slow(t, "reads all tests")
 	t.Chdir("../..")
 
 	p, err := projectPlan()

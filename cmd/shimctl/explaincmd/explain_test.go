@@ -10,6 +10,7 @@ import (
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/internal/health"
+	"kineshim/testkit/testenv"
 )
 
 var shimctl = ShimctlWith(NewExplain)
@@ -37,6 +38,7 @@ func TestExplain_EveryNameWithoutDaemonOrCredentials(t *testing.T) {
 }
 
 func TestExplain_SuggestsEveryName(t *testing.T) {
+	testenv.Slow(t, "runs shimctl five times for each name")
 	for _, name := range newCatalog("").names() {
 		for _, typed := range [][]string{
 			{strings.ToUpper(name)},

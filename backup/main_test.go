@@ -1,0 +1,12 @@
+package backup
+
+import (
+	"testing"
+
+	"kineshim/testkit/testenv"
+)
+
+func TestMain(m *testing.M) {
+	testenv.MostlyGarbage()
+	m.Run()
+}
