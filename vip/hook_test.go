@@ -49,8 +49,9 @@ func (h *hook) outcomeIs(want string) func() bool {
 func TestHook_Environment(t *testing.T) {
 	// A hook inherits this process's environment, which may have variables that control tests.
 	for _, variable := range os.Environ() {
-		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "KINESHIM_") {
-			t.Setenv(name, "") // restores it when the test ends
+		if name, value, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "KINESHIM_") {
+			// t.Setenv would read the variable, and a cached result would then depend on its value.
+			t.Cleanup(func() { os.Setenv(name, value) })
 			os.Unsetenv(name)
 		}
 	}

@@ -67,6 +67,7 @@ func (f *fixture) attemptWith(fault func() error) error {
 
 // wrapRestic runs a line of shell before each restic, in the same process.
 func wrapRestic(t *testing.T, line string) {
+	testenv.Slow(t, "runs restic")
 	dir := t.TempDir()
 	script := fmt.Sprintf("#!/bin/sh\n%s\nexec %s \"$@\"\n", line, testenv.Program(t, "restic"))
 	check(t, os.WriteFile(dir+"/restic", []byte(script), 0o755))

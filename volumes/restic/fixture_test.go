@@ -40,6 +40,7 @@ type fixture struct {
 }
 
 func newFixture(t *testing.T, to destination.Options) *fixture {
+	testenv.Slow(t, "runs restic")
 	testenv.Program(t, "restic")
 	recoveryKey, key, err := envelope.Generate()
 	check(t, err)
