@@ -7,18 +7,18 @@ data=/var/lib/$name
 config=/etc/$name
 doc=@PREFIX@/share/doc/$name
 
-# start_timers starts the timers of a service that is already running. One may be masked.
-start_timers() {
+# start_triggers starts the timers and path units of a service that is already running. One may be masked.
+start_triggers() {
 	[ -d /run/systemd/system ] && systemctl is-active --quiet "$name.service" || return 0
-	for timer in @PREFIX@/lib/systemd/system/"$name"-*.timer; do
-		[ ! -e "$timer" ] || systemctl start "${timer##*/}" || true
+	for trigger in @PREFIX@/lib/systemd/system/"$name"-*.path @PREFIX@/lib/systemd/system/"$name"-*.timer; do
+		[ ! -e "$trigger" ] || systemctl start "${trigger##*/}" || true
 	done
 }
 
 case "$1" in
 configure | 1 | 2) ;;
 abort-upgrade)
-	start_timers
+	start_triggers
 	exit 0
 	;;
 *) exit 0 ;;
@@ -45,7 +45,7 @@ install -d -m 0750 -o root -g "$name" "$config"
 if [ -d /run/systemd/system ]; then
 	systemctl daemon-reload
 fi
-start_timers
+start_triggers
 # The service is enabled at the first installation only. Without a configuration it doesn't start. An
 # upgrade doesn't restart it, because that is a switchover, for which the operator chooses the time.
 if [ "$1" = 1 ] || { [ "$1" = configure ] && [ -z "$2" ]; }; then

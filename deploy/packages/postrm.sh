@@ -60,9 +60,9 @@ advise_export() {
 [ "$name" != kineshim ] || rm -f /etc/postgresql-common/createcluster.d/kineshim-install.conf
 
 if [ -d /run/systemd/system ]; then
-	# After a downgrade with rpm. systemd marks an active timer as failed when its file is gone.
-	for timer in $(systemctl list-units --plain --no-legend "$name-*.timer" | cut -d' ' -f1); do
-		[ -e "$(systemctl show --value -p FragmentPath "$timer")" ] || systemctl stop "$timer" || true
+	# After a downgrade with rpm. systemd marks an active timer or path unit as failed when its file is gone.
+	for trigger in $(systemctl list-units --plain --no-legend "$name-*.timer" "$name-*.path" | cut -d' ' -f1); do
+		[ -e "$(systemctl show --value -p FragmentPath "$trigger")" ] || systemctl stop "$trigger" || true
 	done
 	systemctl daemon-reload || true
 fi

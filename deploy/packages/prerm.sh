@@ -4,10 +4,13 @@ set -e
 
 name=@NAME@
 
-# The next version may be an older one, without these timers. postinst.sh starts those that it has.
+# The next version may be an older one, without these timers and path units. postinst.sh starts those
+# that it has.
 if [ "$1" = upgrade ] && [ -d /run/systemd/system ]; then
-	for timer in @PREFIX@/lib/systemd/system/"$name"-*.timer; do
-		[ ! -e "$timer" ] || systemctl stop "${timer##*/}" "$(basename "$timer" .timer).service" || true
+	# The path units are first, because they would start a stopped service again.
+	for trigger in @PREFIX@/lib/systemd/system/"$name"-*.path @PREFIX@/lib/systemd/system/"$name"-*.timer; do
+		unit=${trigger##*/}
+		[ ! -e "$trigger" ] || systemctl stop "$unit" "${unit%.*}.service" || true
 	done
 fi
 

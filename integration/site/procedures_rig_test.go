@@ -134,12 +134,8 @@ func (s *featured) requirePodsAndVolumesMove() {
 // moveVolumes runs a move on the server that isn't the holder.
 func (s *featured) moveVolumes(command string) {
 	s.t.Helper()
-	from := s.holder
-	s.holder = s.other(from)
-
-	from.Run(hurryTimer)
+	s.holder = s.other(s.holder)
 	s.holder.Run(answer("restart pods", command))
-	from.Run("systemctl stop hurry.timer")
 	s.awaitCashiers(s.holder)
 }
 

@@ -4,7 +4,8 @@ import "testing"
 
 func TestService_TimersFollowKineshim(t *testing.T) {
 	const (
-		active   = "echo kineshim-{checks,images,restart,volumes}.timer | xargs -n1 systemctl is-active"
+		triggers = "kineshim-{checks,images,restart,volumes}.timer kineshim-volumes.path"
+		active   = "echo " + triggers + " | xargs -n1 systemctl is-active"
 		gone     = "systemctl list-units kineshim-{checks,images,restart,volumes}'.*' | grep '^0 loaded units'"
 		lastRun  = "$(systemctl show --value -p ExecMainStartTimestampMonotonic kineshim-checks)"
 		awaitRun = "; for i in $(seq $limit); do [ " + lastRun + " -le $last ] || exit 0; sleep 1; done; false"
@@ -32,7 +33,8 @@ func TestService_TimersFollowKineshim(t *testing.T) {
 	h.Run(install + active)
 	// A downgrade to a package without timers, and back.
 	h.Run(`dpkg-deb -R /lab/dist/kineshim_*.deb old; units=old/usr/lib/systemd/system
-		rm $units/kineshim-{checks,images,restart,volumes}.*; sed -i 's/ kineshim-[a-z]*.timer//g' $units/kineshim.service
+		rm $units/kineshim-{checks,images,restart,volumes}.*
+		sed -i 's/ kineshim-[a-z]*.timer//g; /^Wants=kineshim-volumes.path/d' $units/kineshim.service
 		dpkg-deb -Znone -b old; dpkg -i old.deb; ` + gone)
 	h.Run(install + active)
 	// The same in rpm's order.

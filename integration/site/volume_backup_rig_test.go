@@ -184,7 +184,7 @@ const (
 			install -D /dev/null /var/lib/kineshim-volumes/work/$uid.attempt
 		done; `
 	runUnit = "systemctl start --wait kineshim-volumes"
-	// hurryTimer starts the unit every 2 s instead of every minute, so that a move needn't wait.
+	// hurryTimer starts the unit every 2 s instead of every minute, so that a killed job soon resumes.
 	hurryTimer = "systemd-run -u hurry --on-active 1 --on-unit-active 2 --timer-property AccuracySec=1 " +
 		"systemctl start kineshim-volumes"
 )

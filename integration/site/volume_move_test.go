@@ -59,7 +59,6 @@ func TestVolumeMove_ThereAndBackLosesNoWrite(t *testing.T) {
 }
 
 func TestVolumeMove_RunsUnwatched(t *testing.T) {
-	const soonUnit = "systemd-run --on-active 5 --timer-property AccuracySec=1 systemctl start kineshim-volumes"
 	page := ReadSection(t, movePage, aroundReboot)
 	s := newOffice(t, "400m")
 	Wait(s.Node1.Start(installRestic), s.Node2.Start(installRestic))
@@ -68,18 +67,15 @@ func TestVolumeMove_RunsUnwatched(t *testing.T) {
 
 	s.makePrimary(s.Node2)
 	advice := s.Node1.Run(page.Command("maintenance start"))
-	s.Node1.Run(soonUnit)
 	s.move(s.Node2, s.advisedOn(s.Node2, advice)[0])
 	s.Node1.Reboot(page.Command("sudo reboot"))
 	s.Node1.Run(page.Command("maintenance end"))
 	s.Node1.Until("shimctl status || true", "the old copy of default/books from a move")
 	s.Node1.Run(page.Exactly("sudo shimctl wait --for healthy"))
-	s.Node2.Run(soonUnit)
 	s.move(s.Node1, page.Command("--server node2"))
 	page.RequireAllUsed()
 
 	s.Logf("the terminal is closed while the pods are stopped")
-	s.Node1.Run(hurryTimer)
 	s.Node2.Run(`systemctl stop kineshim-volumes.timer kineshim-volumes
 		script -qfc 'sudo shimctl volumes move default/books --yes' terminal </dev/null &>/dev/null &
 		until grep -qs 'Stopping pod' terminal; do kill -0 $!; sleep 0.05; done; kill -KILL $!`)
@@ -106,6 +102,40 @@ func TestVolumeMove_RunsUnwatched(t *testing.T) {
 	s.PowerOn(s.Node2) // the clients use its address
 	s.awaitWrite("scanner", s.Node1)
 	s.requireReceipts("scanner", time.Now())
+}
+
+// A source without a timer proves that the request has started its job: otherwise, the move would time out.
+func TestVolumeMove_NeedsTimerOnlyOnPreviousRelease(t *testing.T) {
+	const (
+		move      = "shimctl volumes move default/vault default/books --yes"
+		stopTimer = "systemctl stop kineshim-volumes.timer; " + runUnit
+	)
+	s := newBank(t)
+	previous := s.buildPackagesOf("0.7.0", "2a5d00f0")
+	s.setUp()
+	moveTo := func(h *Host) {
+		t.Helper()
+		began := time.Now()
+		h.Run(move, "Moved default/vault", "Moved default/books")
+		s.Logf("the move to %s took %.0f s", h.Name, time.Since(began).Seconds())
+		s.awaitCashiers(h)
+	}
+
+	for _, h := range s.Servers() {
+		h.Run(stopTimer)
+	}
+	moveTo(s.Node2)
+	s.Node2.Run("test ! -e /run/kineshim/move-requested") // the target's job isn't started
+
+	s.Logf("node2 is rolled back, and answers by its timer")
+	s.Node2.Run("dpkg -i " + previous + "/kineshim_*.deb; systemctl restart kineshim")
+	s.Node2.Run("systemctl list-units 'kineshim-*.path' | grep '^0 loaded units'")
+	s.Node2.Until("shimctl wait")
+	moveTo(s.Node1)
+
+	s.Logf("node1 still needs no timer, also for node2's older request")
+	s.Node1.Run(stopTimer)
+	moveTo(s.Node2)
 }
 
 // move requires that a command brings all applications to a server, with all acknowledged writes.

@@ -21,7 +21,7 @@ func (s *Session) Restorer(x restore.Extractor) restore.Restorer {
 	x.Out = belowProgress{s.Stdout, uploading}
 	x.Kept = kept.In(s.StateDir())
 	return restore.Restorer{
-		Extractor: x, Host: s.Host, Kube: s.Kube, KV: s.Daemon.KV(), RequireOff: s.requireOff,
+		Extractor: x, Host: s.Host, Member: s.Daemon.Self(), Kube: s.Kube, KV: s.Daemon.KV(), RequireOff: s.requireOff,
 		Poll: transfer.DefaultPoll, Uploading: uploading.BytesSoFar,
 		HeartbeatEvery: volumes.HeartbeatEvery, ReadyTimeout: volumes.ReadyTimeout,
 	}

@@ -26,7 +26,7 @@ const (
 func (o *operation) stopAndFetch(ctx context.Context, app Application) error {
 	remote := app.remote()
 	source := &transfer.Target{
-		KV: o.KV, Source: remote[0].Holder, Poll: o.Poll, Progress: o.Uploading,
+		KV: o.KV, Source: remote[0].Holder, Poll: o.Poll, Member: o.Member, Progress: o.Uploading,
 	}
 	err := o.fetchFrom(ctx, source, app)
 
@@ -63,8 +63,7 @@ func (o *operation) fetchFrom(ctx context.Context, source *transfer.Target, app 
 // transferBulk works while the pods still run. What it extracts is never installed as it is.
 func (o *operation) transferBulk(ctx context.Context, source *transfer.Target, remote Application) error {
 	for range maxTransfers {
-		fmt.Fprintf(o.Out, "Asking %s to upload %s. It starts within a minute, or after a running backup.\n",
-			source.Source, remote)
+		fmt.Fprintf(o.Out, "Asking %s to upload %s. It first finishes any running backup.\n", source.Source, remote)
 		if err := source.Ask(ctx, remote.volumes(), false); err != nil {
 			return err
 		}

@@ -21,7 +21,9 @@ import (
 // Restorer works on the server where it runs.
 type Restorer struct {
 	Extractor
-	Host    volumes.Host
+	Host volumes.Host
+	// Member is this server's name in kineshim, which may differ from its Node's.
+	Member  string
 	Kube    *kube.Client
 	KV      etcdserverpb.KVClient
 	Backups []volumes.Backup

@@ -17,9 +17,6 @@ import (
 )
 
 const (
-	// keyPrefix is followed by the name of the source's Node. The value is a request, as JSON.
-	keyPrefix = "/kineshim/volumes/moves/"
-
 	// Tag marks a move's snapshots. They are not backups, so no restore ever chooses one.
 	Tag = "kineshim-move"
 
@@ -27,8 +24,6 @@ const (
 	DefaultPoll = 200 * time.Millisecond
 	// heartbeatEvery is how often a working source updates its answer.
 	heartbeatEvery = 5 * time.Second
-	// silenceLimit covers two runs of the source's timer.
-	silenceLimit = 150 * time.Second
 )
 
 // errWithdrawn means that the key no longer has the request.
@@ -42,9 +37,9 @@ type Volume struct {
 
 // request is a stored format. The target creates and deletes it, and the source writes Answer.
 type request struct {
-	ID      string    `json:"id"`
-	Asked   time.Time `json:"asked"`
-	Volumes []Volume  `json:"volumes"`
+	ID string `json:"id"`
+	volumes.MoveAsker
+	Volumes []Volume `json:"volumes"`
 	// Final asks for snapshots from after the pods have stopped. Other snapshots may be inconsistent.
 	Final  bool   `json:"final,omitempty"`
 	Answer answer `json:"answer,omitzero"`
@@ -77,13 +72,13 @@ func parse(value []byte) (q request, _ error) {
 		return q, nil
 	}
 	if err := json.Unmarshal(value, &q); err != nil {
-		return q, fmt.Errorf("read a key below %s: %w", keyPrefix, err)
+		return q, fmt.Errorf("read a key below %s: %w", volumes.MovePrefix, err)
 	}
 	return q, nil
 }
 
 func (k Key) read(ctx context.Context) (request, error) {
-	value, err := k3sdata.Value(ctx, k.KV, keyPrefix+k.Source)
+	value, err := k3sdata.Value(ctx, k.KV, volumes.MovePrefix+k.Source)
 	if err != nil {
 		return request{}, err
 	}
@@ -92,7 +87,7 @@ func (k Key) read(ctx context.Context) (request, error) {
 
 // update replaces the key's value if it still has the request with this ID.
 func (k Key) update(ctx context.Context, id string, change func(request) ([]byte, error)) error {
-	return k3sdata.Update(ctx, k.KV, keyPrefix+k.Source, func(old []byte) ([]byte, error) {
+	return k3sdata.Update(ctx, k.KV, volumes.MovePrefix+k.Source, func(old []byte) ([]byte, error) {
 		q, err := parse(old)
 		if err != nil {
 			return nil, err
@@ -107,7 +102,7 @@ func (k Key) update(ctx context.Context, id string, change func(request) ([]byte
 // Cancel deletes a request that includes the claim. That releases the lock with which the source's
 // job may be waiting for a move that has been killed.
 func (k Key) Cancel(ctx context.Context, claim volumes.Claim) error {
-	return k3sdata.Update(ctx, k.KV, keyPrefix+k.Source, func(old []byte) ([]byte, error) {
+	return k3sdata.Update(ctx, k.KV, volumes.MovePrefix+k.Source, func(old []byte) ([]byte, error) {
 		q, err := parse(old)
 		if slices.ContainsFunc(q.Volumes, func(v Volume) bool { return v.Claim == claim }) {
 			return nil, nil
@@ -127,7 +122,7 @@ func (q request) pending() bool { return q.ID != "" && !q.Answer.complete() }
 // LastAsked returns the time of the newest request to any server; the zero time if there is none.
 // A move keeps its request until it ends, unless it is killed.
 func LastAsked(ctx context.Context, kv etcdserverpb.KVClient) (last time.Time, _ error) {
-	values, err := k3sdata.Values(ctx, kv, keyPrefix)
+	values, err := k3sdata.Values(ctx, kv, volumes.MovePrefix)
 	if err != nil {
 		return last, err
 	}

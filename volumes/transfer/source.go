@@ -16,7 +16,7 @@ import (
 )
 
 // linger is how long the source waits for the move's next request. After that, the request waits
-// for the timer, while the pods still run.
+// for another run of the job, while the pods still run.
 const linger = 20 * time.Second
 
 // Source is the answering side. It changes neither Kubernetes' objects nor a volume's files, so it

@@ -19,6 +19,8 @@ var ErrNoAnswer = errors.New("doesn't answer")
 // Target is the asking side. It has one request at a time, and a server must have only one Target.
 type Target struct {
 	Key
+	// Member is this server's name in kineshim.
+	Member string
 	// Progress gets the bytes that the source has uploaded for the current request.
 	Progress func(bytes int64)
 
@@ -28,8 +30,8 @@ type Target struct {
 // Ask replaces any earlier request, and returns when the source has accepted the new one. The
 // source answers a final request only once the claims have neither PVs nor running pods.
 func (t *Target) Ask(ctx context.Context, all []Volume, final bool) error {
-	t.current = request{ID: rand.Text(), Asked: time.Now(), Volumes: all, Final: final}
-	err := k3sdata.Update(ctx, t.KV, keyPrefix+t.Source, func([]byte) ([]byte, error) {
+	t.current = request{ID: rand.Text(), Asked: time.Now(), AskedBy: t.Member, Volumes: all, Final: final}
+	err := k3sdata.Update(ctx, t.KV, volumes.MovePrefix+t.Source, func([]byte) ([]byte, error) {
 		return json.Marshal(t.current)
 	})
 	if err != nil {
@@ -65,7 +67,7 @@ func (t *Target) Withdraw(ctx context.Context) error {
 func (t *Target) await(ctx context.Context, reached func(answer) bool) (answer, error) {
 	var last answer
 	var readErr error
-	for heard := time.Now(); time.Since(heard) < silenceLimit; {
+	for heard := time.Now(); time.Since(heard) < volumes.MoveSilenceLimit; {
 		var q request
 		q, readErr = t.read(ctx)
 		switch {

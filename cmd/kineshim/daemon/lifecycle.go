@@ -101,6 +101,7 @@ func (n *node) start(ctx context.Context) error {
 		g.Optional(n.parts.Alarms, n.alarms.Notify),
 		g.Optional(n.parts.Workloads, n.workloads.Run),
 		g.Optional(n.parts.Backup, n.backup.Run),
+		g.Worker(n.wakeVolumesJob),
 		g.Optional(n.parts.PackageCheck, n.packages.Run),
 		g.Optional(n.parts.FirewallCheck, n.firewall.Run),
 		g.Optional(n.parts.RouteCheck, func(ctx context.Context) { n.alarms.Health.WatchRoutes(ctx, n.hosts.First) }),

@@ -42,6 +42,11 @@ func (n *node) createWorkloads(context.Context) (stop func() error, err error) {
 	return nil, nil
 }
 
+func (n *node) wakeVolumesJob(ctx context.Context) {
+	kv := etcdserverpb.NewKVClient(n.endpoint.OwnConn())
+	volumes.Waker{KV: kv, Self: n.cfg.Name, RunDir: os.Getenv("RUNTIME_DIRECTORY"), Log: n.log}.Run(ctx)
+}
+
 func (n *node) volumeCatalog(ctx context.Context) (workloads.Catalog, error) {
 	kv := etcdserverpb.NewKVClient(n.endpoint.OwnConn())
 	journals, err := volumes.LoadJournals(ctx, kv)
