@@ -48,7 +48,8 @@ func TestBackups_ListsTimesThatSelectThem(t *testing.T) {
 
 	lines := strings.Split(table.String(), "\n")[1:]
 	gap := regexp.MustCompile(`  +`)
-	for i, want := range []local.ClaimState{local.ClaimRecreated, local.ClaimCurrent, local.ClaimCurrent, local.ClaimDeleted} {
+	states := []local.ClaimState{local.ClaimRecreated, local.ClaimCurrent, local.ClaimCurrent, local.ClaimDeleted}
+	for i, want := range states {
 		cells := gap.Split(lines[i], -1)
 		at, err := catalog.ParseTime(cells[1], now)
 		k3stest.Must(t, err)
