@@ -12,7 +12,6 @@ import (
 	"kineshim/internal/config"
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
-	"kineshim/postgres"
 	"kineshim/raftwitness/member"
 )
 
@@ -55,15 +54,18 @@ func TestJoin_RepeatKeepsPasswords(t *testing.T) {
 	if err := (Options{}).applyEnrolment(cfg, "b.json", e, io.Discard); err != nil {
 		t.Fatal(err)
 	}
-	changed := postgres.NewSecrets()
-	if err := passwords.Save(dir, changed); err != nil {
+	stored, err := passwords.Load(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if e.Secrets, err = passwords.Generate(); err != nil {
 		t.Fatal(err)
 	}
 	if err := (Options{}).applyEnrolment(cfg, "b.json", e, io.Discard); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := passwords.Load(dir); err != nil || got != changed {
-		t.Errorf("the passwords are those of the file again: %v", err)
+	if got, err := passwords.Load(dir); err != nil || got != stored {
+		t.Errorf("the passwords were replaced: %v", err)
 	}
 }
 

@@ -60,6 +60,3 @@ func (a *Agent) PeerClientURLs() (serverID string, urls []string) {
 
 // Copied is cutover.PeerCopies.
 func (a *Agent) Copied() bool { return cutover.PeerCopies(a.Node) }
-
-// MovesToOtherDatabase is cutover.Pending.
-func (a *Agent) MovesToOtherDatabase() bool { return cutover.Pending(a.Node) }

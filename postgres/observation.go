@@ -27,9 +27,9 @@ type Observation struct {
 	ReplayPaused    bool
 	SettingTooSmall string
 	WalReceiver     WalReceiver
-	// PeerMoved: a standby doesn't stream, and the peer's name has a new address. Follow applies
-	// it.
-	PeerMoved bool
+	// PeerChanged: a standby doesn't stream, and the peer has a new address or accepts another password.
+	// Follow applies both.
+	PeerChanged bool
 	// Standbys are the connected replication clients, including kineshim's own acknowledger and a
 	// running clone.
 	Standbys []Standby

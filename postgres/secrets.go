@@ -16,11 +16,10 @@ type Secrets struct {
 	Superuser   string `json:"superuser"`
 	Replication string `json:"replication"`
 	Kine        string `json:"kine"`
-	// Next replaces Superuser and Replication in a password rotation that an older version started;
-	// nil if there is none.
+	// Next is left over from a password rotation that 0.2.0 didn't finish; nil if there was none. A database
+	// may have either set of passwords, so sessions try both. Kine is the same in both.
 	Next *Secrets `json:"next,omitempty"`
-	// Authority is the fingerprint of the cluster's certificate authority; "": the first one. Older
-	// versions change the passwords if it is out of date.
+	// Authority is unused. Releases up to 0.7.0 have stored the fingerprint of the cluster's CA in it.
 	Authority string `json:"authority,omitempty"`
 }
 
@@ -43,11 +42,6 @@ func (s Secrets) Validate() error {
 		}
 	}
 	return errors.Join(errs...)
-}
-
-// Has reports whether the superuser's password is the current or the next one.
-func (s Secrets) Has(superuser string) bool {
-	return s.Superuser == superuser || s.Next != nil && s.Next.Superuser == superuser
 }
 
 func (s Secrets) Password(role string) string {

@@ -205,15 +205,6 @@ func (r *Renewer) advanceAuthority(ctx context.Context) string {
 	return ""
 }
 
-// advanceRenewal advances everything that a renewal changes as far as possible. It returns what the
-// renewal is waiting for, or "" when it is complete.
-func (r *Renewer) advanceRenewal(ctx context.Context) string {
-	if why := r.advanceAuthority(ctx); why != "" {
-		return why
-	}
-	return r.Passwords.Finish(ctx)
-}
-
 // sendAuthority makes another member take the first step.
 func (r *Renewer) sendAuthority(ctx context.Context, m record.Member, next *pki.Authority) error {
 	if m.Role == record.Witness {
@@ -243,10 +234,8 @@ func (r *Renewer) AdvanceCARenewals(ctx context.Context) error {
 		case <-t.C:
 		}
 		s, why := r.Store, r.Endpoint.Waiting()
-		if s.authorities.next.Load() != nil || s.Credentials.Renewing() || r.Passwords.Pending() {
-			why = r.advanceRenewal(ctx)
-		} else if err := r.Passwords.Relabel(ctx); err != nil {
-			r.Log.Debug("relabeling PostgreSQL's passwords failed; retrying", "error", err)
+		if s.authorities.next.Load() != nil || s.Credentials.Renewing() {
+			why = r.advanceAuthority(ctx)
 		}
 		s.authorities.waiting.Store(&why)
 	}

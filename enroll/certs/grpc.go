@@ -2,10 +2,8 @@ package certs
 
 import (
 	"context"
-	"encoding/json"
 
 	"kineshim/internal/pki"
-	"kineshim/postgres"
 	pb "kineshim/proto"
 
 	"google.golang.org/grpc/codes"
@@ -30,18 +28,6 @@ func (p PeerServer) Take(ctx context.Context, in *pb.TakeAuthorityRequest) (*pb.
 	return &pb.TakeAuthorityResponse{}, nil
 }
 
-// TakePasswords stores the primary's passwords on the standby.
-func (p PeerServer) TakePasswords(_ context.Context, in *pb.TakePasswordsRequest) (*pb.TakePasswordsResponse, error) {
-	var s postgres.Secrets
-	if err := json.Unmarshal(in.GetSecrets(), &s); err != nil {
-		return nil, status.Error(codes.InvalidArgument, err.Error())
-	}
-	if err := p.Renewer.Passwords.Accept(s); err != nil {
-		return nil, status.Error(codes.FailedPrecondition, err.Error())
-	}
-	return &pb.TakePasswordsResponse{}, nil
-}
-
 // ControlServer serves operators on this machine.
 type ControlServer struct {
 	pb.UnimplementedAuthorityControlServer
@@ -63,7 +49,7 @@ func (c ControlServer) Renew(ctx context.Context, in *pb.RenewAuthorityRequest) 
 			return nil, status.Error(codes.Internal, err.Error())
 		}
 	}
-	return &pb.RenewAuthorityResponse{Waiting: c.Renewer.advanceRenewal(ctx)}, nil
+	return &pb.RenewAuthorityResponse{Waiting: c.Renewer.advanceAuthority(ctx)}, nil
 }
 
 // EndpointServer serves the renewal of the etcd endpoint's CA: Exchange to the other data node, and Confirm to

@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"time"
 
-	"kineshim/enroll/passwords"
 	"kineshim/internal/config"
 	"kineshim/internal/process/loglimit"
 	"kineshim/internal/timers"
@@ -28,7 +27,6 @@ type Renewer struct {
 	Voter     *raftwitness.Node
 	Postgres  *pgserver.Server
 	Peer      grpc.ClientConnInterface // to the other data node
-	Passwords *passwords.Rotation
 	Endpoint  *EndpointRenewal
 	Log       *slog.Logger
 }

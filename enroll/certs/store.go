@@ -4,7 +4,6 @@ package certs
 
 import (
 	"crypto/tls"
-	"encoding/hex"
 	"errors"
 	"io/fs"
 	"log/slog"
@@ -167,16 +166,6 @@ func (s *Store) renewOwn(now time.Time, log *slog.Logger) error {
 	}
 	log.Info("this node's certificate was renewed", "expires", s.Credentials.Validity().NotAfter)
 	return nil
-}
-
-// CALabel returns the current CA's name in postgres.Secrets; "" if it was never renewed.
-func (s *Store) CALabel() (string, error) {
-	renewed, err := pki.Renewed(s.authorities.dir)
-	if err != nil || !renewed {
-		return "", err
-	}
-	f := s.authorities.current().Fingerprint()
-	return hex.EncodeToString(f[:]), nil
 }
 
 // Enroll issues a new member's certificates. A renewal in progress doesn't wait for a member that

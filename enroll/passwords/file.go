@@ -1,5 +1,4 @@
-// Package passwords stores the passwords of PostgreSQL's roles, and completes a rotation that an
-// older version has started.
+// Package passwords stores the passwords of PostgreSQL's roles.
 package passwords
 
 import (
@@ -29,15 +28,6 @@ func SaveEncoded(dir string, secrets []byte) error {
 		return err
 	}
 	return fsutil.WriteDurably(filepath.Join(dir, File), append(checkedjson.Seal(secrets), '\n'), 0o600)
-}
-
-// Save stores changed passwords.
-func Save(dir string, s postgres.Secrets) error {
-	b, err := json.MarshalIndent(s, "", "  ")
-	if err != nil {
-		return err
-	}
-	return SaveEncoded(dir, b)
 }
 
 // Load reads the passwords.

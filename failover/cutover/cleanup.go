@@ -31,13 +31,6 @@ func PeerCopies(n *datanode.Node) bool {
 	return p.Last.GetUpgradingTo() != 0 && p.Reachable(n.Timing.Silence, n.Now())
 }
 
-// Pending reports whether the cluster may soon use another database than the present one: a copy
-// under another version of PostgreSQL, or the one from which that was made.
-func Pending(n *datanode.Node) bool {
-	v := n.View()
-	return v.Requests.UpgradeTo != 0 || v.Postgres.CopyLeft || v.Record.FormerSystemID != 0
-}
-
 // source is the primary as the source of the standby's copy.
 type source struct {
 	node *datanode.Node

@@ -75,7 +75,7 @@ func (s *State) localInput(env *Env) decide.Local {
 		if !s.Run.ObsAt.IsZero() {
 			in.LSN = s.Run.Received()
 		}
-		in.UpstreamUnclear = in.UpstreamUnclear || s.Run.Obs.PeerMoved
+		in.UpstreamUnclear = in.UpstreamUnclear || s.Run.Obs.PeerChanged
 		in.Streaming, in.SettingsTooSmall = standby.UnstreamedSince.IsZero(), standby.Replay.settingsTooSmall
 		in.NotStreaming, in.WALRemoved = Since(now, standby.UnstreamedSince), standby.WALRemoved
 		in.WALUncheckedFor = s.walUncheckedFor(now)

@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"crypto/tls"
+	"encoding/json"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -170,7 +171,9 @@ func TestAuthority_RenewedOnDemand(t *testing.T) {
 		if !a.Equal(b) || !a.Supersedes(old) {
 			t.Error("the data nodes don't have the same new CA")
 		}
-		r.awaitPasswords(t, before)
+		if r.secrets(t, cluster.A) != before || r.secrets(t, cluster.B) != before {
+			t.Error("the renewal has changed PostgreSQL's passwords")
+		}
 		for _, node := range cluster.Nodes { // which they load after a restart
 			must(t, r.KillNode(node))
 			r.start(t, node)
@@ -298,36 +301,25 @@ func (r *rig) privateKeys(t *testing.T) map[string]string {
 	return keys
 }
 
-// awaitPasswords returns when both data nodes have the wanted passwords and no others.
-func (r *rig) awaitPasswords(t *testing.T, want postgres.Secrets) {
-	t.Helper()
-	r.eventually(t, "both data nodes have the passwords", func(context.Context) error {
-		a, b := r.secrets(t, cluster.A), r.secrets(t, cluster.B)
-		want.Authority = a.Authority
-		if a != want || b != want {
-			return fmt.Errorf("%+v and %+v, want %+v", a, b, want)
-		}
-		return nil
-	})
-}
-
-// An older version started rotating the passwords, and its primary died once the standby knew the
-// next ones. The new primary completes the rotation, and the old one can still follow it.
-func TestPasswordRotation_FinishesAfterFailover(t *testing.T) {
+// The servers' files are those of an unfinished rotation, whose next passwords the databases already have.
+func TestPasswords_UnfinishedRotationSurvivesFailover(t *testing.T) {
 	scenario(t, func(t *testing.T, r *rig, l *load) {
-		p := r.primary(t)
-		standby := cluster.Other(p)
-		both, next := r.secrets(t, p), postgres.NewSecrets()
-		next.Kine, both.Next = both.Kine, &next
+		primary := r.primary(t)
+		standby := cluster.Other(primary)
+		next, both := r.secrets(t, primary), postgres.NewSecrets()
+		both.Kine, both.Next = next.Kine, &next
+		file, err := json.Marshal(both)
+		must(t, err)
+
 		must(t, r.KillNode(standby))
-		must(t, passwords.Save(r.DataDir(standby), both))
+		must(t, passwords.SaveEncoded(r.DataDir(standby), file))
 		r.start(t, standby)
 		r.waitArmed(t)
-		must(t, r.KillNode(p))
-		must(t, passwords.Save(r.DataDir(p), both))
+
+		must(t, r.KillNode(primary))
+		must(t, passwords.SaveEncoded(r.DataDir(primary), file))
 		l.waitPrimaryIs(t, standby)
-		r.start(t, p)
-		r.awaitPasswords(t, next)
+		r.start(t, primary)
 		r.waitArmed(t)
 	})
 }

@@ -1,10 +1,10 @@
 package admin_test
 
 import (
+	"context"
 	"errors"
-	"strings"
+	"fmt"
 	"testing"
-	"time"
 
 	"kineshim/postgres"
 	. "kineshim/postgres/pgfixture"
@@ -12,88 +12,65 @@ import (
 	"kineshim/testkit/testenv"
 )
 
-// A standby whose connection breaks in the middle of a change, before the new passwords have
-// reached its own database, reconnects. Afterwards the old passwords are rejected.
-func TestChangePasswords_WhileStandbyIsDown(t *testing.T) {
+// withNext gives a node the passwords of an unfinished rotation.
+func withNext(c *postgres.Config) { c.Secrets.Next = &nextSecrets }
+
+var nextSecrets = postgres.Secrets{
+	Superuser: "next-superuser-password", Replication: "next-replication-password", Kine: TestSecrets.Kine,
+}
+
+// changePasswords gives the primary's database nextSecrets.
+func changePasswords(ctx context.Context, primary *Node) {
+	primary.SQL(ctx, fmt.Sprintf(`ALTER ROLE %s PASSWORD '%s'; ALTER ROLE %s PASSWORD '%s'`,
+		postgres.Superuser, nextSecrets.Superuser, postgres.ReplicationRole, nextSecrets.Replication))
+}
+
+func TestNextPasswords_StandbyFollowsAfterTheChange(t *testing.T) {
 	ctx := Context(t)
-	a, b := Pair(t, ctx)
-	old, next := a.Secrets(), postgres.NewSecrets()
-	next.Kine = old.Kine
-	both := old
-	both.Next = &next
-	a.SetSecrets(both)
-	b.SetSecrets(both)
+	a, b := Pair(t, ctx, withNext)
+	if got, err := b.Dialer.PeerSecrets(ctx); err != nil || got != TestSecrets {
+		t.Fatalf("before the change, PeerSecrets() = %+v, %v; want %+v", got, err, TestSecrets)
+	}
 
 	Check(t, "stop the standby", b.StopFast(ctx))
 	Check(t, "acknowledge alone", a.ConnectSolo(ctx))
-	Check(t, "change the passwords", a.ChangePasswords(ctx))
-	if a.Secrets() != next {
-		t.Errorf("the primary has %+v", a.Secrets())
-	}
+	changePasswords(ctx, a)
 	Check(t, "start the standby", b.Start(ctx, nil))
-	Check(t, "follow", b.Follow(ctx))
-	for b.Secrets() != next {
-		if err := b.FollowPasswords(ctx); err != nil {
-			t.Log(err)
-		}
-		select {
-		case <-ctx.Done():
-			t.Fatal("the standby never gets the new passwords")
-		case <-time.After(100 * time.Millisecond):
-		}
+	Check(t, "follow with the old password", b.Follow(ctx))
+
+	Check(t, "check the upstream", b.CheckUpstream(ctx))
+	if !b.MustObserve(ctx).PeerChanged {
+		t.Fatal("PeerChanged = false, although the walreceiver has the old password")
 	}
-	Check(t, "all again", b.FollowPasswords(ctx))
-	for role, password := range map[string]string{
-		postgres.Superuser: old.Superuser, postgres.ReplicationRole: old.Replication,
-	} {
-		conn, err := pgsession.Connect(ctx, a.Config.SocketDir, a.Config.Port, role, password, "postgres", nil)
-		if pgsession.SQLState(err) != pgsession.WrongPassword {
-			t.Errorf("the old password of %s: %v", role, err)
-		}
-		if err == nil {
-			pgsession.CloseSession(conn)
-		}
+	Check(t, "follow with the next password", b.Follow(ctx))
+	b.AwaitReplayed(ctx, a.MustObserve(ctx).FlushLSN)
+
+	if got, err := b.Dialer.PeerSecrets(ctx); err != nil || got != nextSecrets {
+		t.Errorf("after the change, PeerSecrets() = %+v, %v; want %+v", got, err, nextSecrets)
 	}
-	if err := a.ChangePasswords(ctx); err != nil || a.Secrets() != next {
-		t.Errorf("with no change in progress: %v", err)
+	b.Value(ctx, `SELECT 1`)
+	if got := b.Dialer.SuperuserPassword(); got != nextSecrets.Superuser {
+		t.Errorf("SuperuserPassword() = %q; want %q", got, nextSecrets.Superuser)
 	}
 }
 
-func TestChangePasswords_LogsNoVerifier(t *testing.T) {
-	ctx := Context(t)
-	n := NewNode(t, testenv.Port(t), 1, WithSettings(map[string]string{"log_statement": "all"})).WithData(ctx)
-	n.StartPrimary(ctx, 1)
-	both, next := n.Secrets(), postgres.NewSecrets()
-	both.Next = &next
-	n.SetSecrets(both)
-	Check(t, "change the passwords", n.ChangePasswords(ctx))
-	n.Value(ctx, `SELECT 'afterwards'`)
-	if log := ReadAll(t, n.Process.LogPath()); strings.Contains(log, "SCRAM-SHA-256$") ||
-		!strings.Contains(log, "afterwards") {
-		t.Error("the log has a password's verifier, or no statements at all")
-	}
-}
-
-// After a crash, a standby accepts sessions before it has replayed the change again. By then an
-// older version has forgotten the old passwords.
+// After a crash, a standby accepts sessions before it has replayed a change of passwords again. Its file
+// may only have the new ones.
 func TestStart_WaitsForReplayOfPasswordChange(t *testing.T) {
 	ctx := Context(t)
-	a, b := Pair(t, ctx)
-	both, next := a.Secrets(), postgres.NewSecrets()
-	next.Kine, both.Next = both.Kine, &next
-	a.SetSecrets(both)
-	b.SetSecrets(both)
+	a, b := Pair(t, ctx, withNext)
 	a.SQL(ctx, `CREATE TABLE filler AS SELECT generate_series(1, 600000) AS n`)
-	Check(t, "change the passwords", a.ChangePasswords(ctx))
-	testenv.Until(t, "the standby has the new passwords", func() bool { return b.FollowPasswords(ctx) == nil })
+	changePasswords(ctx, a)
+	b.AwaitReplayed(ctx, a.MustObserve(ctx).FlushLSN)
+
 	Check(t, "crash", b.StopImmediate(ctx))
+	b.Config.Secrets = nextSecrets
 	Check(t, "start with the new passwords only", b.Start(ctx, nil))
 }
 
 func TestStart_ReportsWrongPasswordsAfterReplay(t *testing.T) {
 	ctx := Context(t)
-	n := NewNode(t, testenv.Port(t), 1).WithData(ctx)
-	n.SetSecrets(postgres.NewSecrets())
+	n := NewNode(t, testenv.Port(t), 1, func(c *postgres.Config) { c.Secrets = postgres.NewSecrets() }).WithData(ctx)
 	if err := n.Start(ctx, nil); pgsession.SQLState(err) != pgsession.WrongPassword ||
 		errors.Is(err, postgres.ErrWALMissing) {
 		t.Errorf("got %v, want a refused password", err)

@@ -41,7 +41,7 @@ func (ad *Admin) SuperuserConninfo(
 ) (own, peer string, err error) {
 	path := ad.dir.Path("superuser.pgpass")
 	if err := ad.dir.WriteFile(path, fmt.Appendf(nil, "*:*:*:%s:%s\n", postgres.Superuser,
-		ad.dialer.LoadSecrets().Superuser)); err != nil {
+		ad.dialer.SuperuserPassword())); err != nil {
 		return "", "", err
 	}
 	if err := ad.conf.WriteTLS(); err != nil {

@@ -49,7 +49,7 @@ func (b *Builder) initDB(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	verifiers, err := b.dialer.LoadSecrets().Verifiers()
+	verifiers, err := b.cfg.Secrets.Verifiers()
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package pgconf
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -12,20 +13,34 @@ import (
 	"kineshim/postgres"
 )
 
+// upstream is what the walreceiver was given.
+type upstream struct {
+	address  string // see pgsession.Dialer.PeerAddress
+	passfile []byte
+}
+
 // SetUpstream writes the peer into upstream.conf, after writing the password.
 func (w *Writer) SetUpstream(ctx context.Context) error {
-	if err := w.dir.WriteFile(w.UpstreamPassfile(), w.RenderPassfile()); err != nil {
+	passfile := w.RenderPassfile()
+	if err := w.dir.WriteFile(w.UpstreamPassfile(), passfile); err != nil {
 		return err
 	}
+
 	address := w.dialer.PeerAddress(ctx)
-	w.upstreamAddress.Store(&address)
+	w.upstream.Store(&upstream{address, passfile})
 	return w.write(w.upstreamPath(), w.renderUpstream(address))
 }
 
-// PeerMoved reports whether the peer's name has another address than the walreceiver was given.
-func (w *Writer) PeerMoved() bool {
-	given, known := w.upstreamAddress.Load(), w.cfg.Hosts.Known(w.cfg.PeerHost())
-	return given != nil && len(known) > 0 && known[0].String() != *given
+// PeerChanged reports whether the peer has another address or password than the walreceiver was given.
+func (w *Writer) PeerChanged() bool {
+	given := w.upstream.Load()
+	if given == nil {
+		return false
+	}
+
+	known := w.cfg.Hosts.Known(w.cfg.PeerHost())
+	hasMoved := len(known) > 0 && known[0].String() != given.address
+	return hasMoved || !bytes.Equal(given.passfile, w.RenderPassfile())
 }
 
 // ClearUpstream removes the password first: a walreceiver that starts afterwards can't connect.

@@ -35,8 +35,8 @@ type Writer struct {
 	runner *pgexec.Runner
 	dialer *pgsession.Dialer
 
-	// upstreamAddress is the peer's address in upstream.conf; see pgsession.Dialer.PeerAddress.
-	upstreamAddress atomic.Pointer[string]
+	// upstream is nil before SetUpstream.
+	upstream atomic.Pointer[upstream]
 	// ignoreSettings is atomic because the WAL limit is adjusted without the operation lock.
 	ignoreSettings atomic.Bool
 	// keepAutoConf is set during WithoutSystemIndexes.

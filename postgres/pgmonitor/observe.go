@@ -166,7 +166,7 @@ func (m *Monitor) Observe(ctx context.Context) (postgres.Observation, error) {
 		m.drop()
 		return postgres.Observation{}, fmt.Errorf("observe: %w", err)
 	}
-	o.PeerMoved = o.InRecovery && o.WalReceiver.Status != "streaming" && m.conf.PeerMoved()
+	o.PeerChanged = o.InRecovery && o.WalReceiver.Status != "streaming" && m.conf.PeerChanged()
 	return o, nil
 }
 

@@ -45,12 +45,6 @@ func (s *Server) AcceptSettings(ctx context.Context) error { return s.Conf.Accep
 // BrokenSettings calls pgconf.Writer.BrokenSettings.
 func (s *Server) BrokenSettings() []string { return s.Conf.BrokenSettings() }
 
-// Secrets calls pgsession.Dialer.Secrets.
-func (s *Server) Secrets() postgres.Secrets { return s.Dialer.Secrets() }
-
-// SetSecrets calls pgsession.Dialer.SetSecrets.
-func (s *Server) SetSecrets(n postgres.Secrets) { s.Dialer.SetSecrets(n) }
-
 // KineDSN calls pgsession.Dialer.KineDSN.
 func (s *Server) KineDSN(socketDir string) string { return s.Dialer.KineDSN(socketDir) }
 

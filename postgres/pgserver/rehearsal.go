@@ -58,7 +58,7 @@ func (s *Server) rehearseAdopt(ctx context.Context, dir string) (err error) {
 		return err
 	}
 	conn, err := pgsession.Connect(ctx, trial.Config.SocketDir, trial.Config.Port, postgres.KineRole,
-		trial.Secrets().Kine, postgres.Database, nil)
+		trial.Config.Secrets.Kine, postgres.Database, nil)
 	if err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func (s *Server) rehearsalServer(ctx context.Context, dir string) (*Server, erro
 	cfg.Applications = s.Conf.Applications()
 	cfg.DataDir, cfg.StateDir = dir, s.Dir.Path(rehearsalName)
 	cfg.SocketDir = filepath.Join(cfg.SocketDir, rehearsalName)
-	cfg.Secrets, cfg.TLS, cfg.Log = s.Secrets(), s.Dialer.TLS(), s.log.With("for", "rehearsal")
+	cfg.TLS, cfg.Log = s.Dialer.TLS(), s.log.With("for", "rehearsal")
 	trialDir := statedir.New(&cfg, s.Dir.User)
 	trialDir.Space = s.Dir.Space
 	return assemble(&cfg, trialDir, s.Runner.For(&cfg, trialDir)), nil

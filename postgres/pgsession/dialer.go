@@ -20,8 +20,8 @@ import (
 	"kineshim/postgres"
 )
 
-// Dialer opens sessions on the local server and on the peer with the current passwords and
-// certificates. It is safe for concurrent use.
+// Dialer opens sessions on the local server and on the peer with the current certificates.
+// It is safe for concurrent use.
 type Dialer struct {
 	// IgnoreSystemIndexes keeps new sessions from turning that setting off.
 	IgnoreSystemIndexes atomic.Bool
@@ -29,9 +29,8 @@ type Dialer struct {
 	cfg *postgres.Config
 	log *slog.Logger
 
-	// secrets are Config.Secrets or their replacement. peerSecrets are the ones that the peer last
-	// accepted.
-	secrets, peerSecrets atomic.Pointer[postgres.Secrets]
+	// localSecrets and peerSecrets are the passwords that each server last accepted: Config.Secrets, or their Next.
+	localSecrets, peerSecrets atomic.Pointer[postgres.Secrets]
 	// renewed replaces Config.TLS; nil until the first renewal.
 	renewed atomic.Pointer[postgres.TLS]
 }
@@ -39,72 +38,69 @@ type Dialer struct {
 // New returns a Dialer that starts with the passwords and certificates in cfg.
 func New(cfg *postgres.Config) *Dialer {
 	d := &Dialer{cfg: cfg, log: cfg.Log}
-	d.secrets.Store(&cfg.Secrets)
+	d.localSecrets.Store(&cfg.Secrets)
+	d.peerSecrets.Store(&cfg.Secrets)
 	return d
-}
-
-// LoadSecrets returns the current passwords, which the caller must not modify. The pointer
-// identifies them for TryPasswords and CompleteRotation.
-func (d *Dialer) LoadSecrets() *postgres.Secrets { return d.secrets.Load() }
-
-// CompleteRotation replaces the passwords with now.Next if they are still now, and reports whether
-// it did.
-func (d *Dialer) CompleteRotation(now *postgres.Secrets) bool {
-	return d.secrets.CompareAndSwap(now, now.Next)
 }
 
 // UseTLS replaces the certificates for new connections.
 func (d *Dialer) UseTLS(t postgres.TLS) { d.renewed.Store(&t) }
 
-// Secrets returns the current passwords.
-func (d *Dialer) Secrets() postgres.Secrets { return *d.secrets.Load() }
-
-// SetSecrets replaces the passwords for new sessions.
-func (d *Dialer) SetSecrets(n postgres.Secrets) { d.secrets.Store(&n) }
-
 // ConnectAs opens a session as Superuser or ReplicationRole, through the socket or at the peer.
 func (d *Dialer) ConnectAs(
 	ctx context.Context, peer bool, role, database string, params map[string]string,
 ) (*pgconn.PgConn, error) {
-	conn, _, err := d.TryPasswords(ctx, peer, role, database, params)
-	return conn, err
-}
-
-// TryPasswords is ConnectAs, and also returns which passwords were accepted.
-func (d *Dialer) TryPasswords(
-	ctx context.Context, peer bool, role, database string, params map[string]string,
-) (*pgconn.PgConn, *postgres.Secrets, error) {
 	host, port, secure := d.cfg.SocketDir, d.cfg.Port, (*tls.Config)(nil)
+	accepted := &d.localSecrets
 	if peer {
 		var err error
 		if secure, err = d.ClientConfig(); err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 		host, port = cmp.Or(d.PeerAddress(ctx), d.cfg.PeerHost()), d.cfg.Peer.Port
+		accepted = &d.peerSecrets
 	}
 	if d.IgnoreSystemIndexes.Load() {
 		params = maps.Clone(params)
 		delete(params, "ignore_system_indexes")
 	}
-	accepted := d.secrets.Load()
-	conn, err := ConnectTLS(ctx, secure, host, port, role, accepted.Password(role), database, params)
-	if accepted.Next != nil && SQLState(err) == WrongPassword {
-		accepted = accepted.Next
-		conn, err = ConnectTLS(ctx, secure, host, port, role, accepted.Password(role), database, params)
+
+	first := accepted.Load()
+	conn, err := ConnectTLS(ctx, secure, host, port, role, first.Password(role), database, params)
+	if d.cfg.Secrets.Next == nil || SQLState(err) != WrongPassword {
+		return conn, err
 	}
-	if err == nil && peer {
-		d.peerSecrets.Store(accepted)
+
+	second := cmp.Or(first.Next, &d.cfg.Secrets)
+	conn, err = ConnectTLS(ctx, secure, host, port, role, second.Password(role), database, params)
+	if err != nil {
+		return nil, err
 	}
-	return conn, accepted, err
+	accepted.Store(second)
+	return conn, nil
 }
 
+// SuperuserPassword returns the password of Superuser that the local server last accepted.
+func (d *Dialer) SuperuserPassword() string { return d.localSecrets.Load().Superuser }
+
 // PeerPassword returns the password of ReplicationRole that the peer last accepted.
-func (d *Dialer) PeerPassword() string {
-	now := d.secrets.Load()
-	if now.Next != nil && d.peerSecrets.Load() == now.Next {
-		now = now.Next
+func (d *Dialer) PeerPassword() string { return d.peerSecrets.Load().Replication }
+
+// PeerSecrets returns the passwords that the peer's database has now, without a Next.
+func (d *Dialer) PeerSecrets(ctx context.Context) (postgres.Secrets, error) {
+	if d.cfg.Secrets.Next == nil {
+		return d.cfg.Secrets, nil
 	}
-	return now.Replication
+
+	conn, err := d.ConnectPeer(ctx, "postgres", nil)
+	if err != nil {
+		return postgres.Secrets{}, fmt.Errorf("check the peer's passwords: %w", err)
+	}
+	CloseSession(conn)
+
+	accepted := *d.peerSecrets.Load()
+	accepted.Next = nil
+	return accepted, nil
 }
 
 // TLS returns the current TLS; nil: none.
@@ -164,7 +160,7 @@ func (d *Dialer) PeerAddress(ctx context.Context) string {
 func (d *Dialer) KineDSN(socketDir string) string {
 	u := url.URL{
 		Scheme: "postgres",
-		User:   url.UserPassword(postgres.KineRole, d.secrets.Load().Kine),
+		User:   url.UserPassword(postgres.KineRole, d.cfg.Secrets.Kine),
 		Path:   "/" + postgres.Database,
 		RawQuery: url.Values{
 			"host":               {socketDir},

@@ -143,10 +143,6 @@ func SQLState(err error) string {
 	return ""
 }
 
-// Older versions rotate the passwords of the roles that connect over the network, and this file
-// completes a rotation that one of them has begun. Until both databases have the new passwords,
-// each node knows both, and every session tries the next ones if the current ones are rejected.
-
 // WrongPassword is the SQLSTATE of a refused login.
 const WrongPassword = "28P01"
 

@@ -10,7 +10,6 @@ import (
 
 	"kineshim/cmd/kineshim/voterstore"
 	"kineshim/enroll/certs"
-	"kineshim/enroll/passwords"
 	"kineshim/failover"
 	"kineshim/failover/cutover"
 	"kineshim/failover/datanode"
@@ -54,10 +53,6 @@ func (n *node) startEndpoint(context.Context) (stop func() error, err error) {
 	n.renewer = &certs.Renewer{
 		Store: n.certs, Config: n.cfg, ClusterID: n.id.ClusterID, Members: n.members, Voter: n.raft, Postgres: n.pg,
 		Peer: peer, Log: n.log,
-		Passwords: &passwords.Rotation{
-			Config: n.cfg, Members: n.members, Voter: n.raft, Agent: n.agent, Postgres: n.pg, Peer: peer,
-			CALabel: n.certs.CALabel, Log: n.log,
-		},
 	}
 	n.observed.Agent, n.observed.Endpoint, n.observed.Replica = n.agent, n.endpoint, n.replica
 	return func() error { n.endpoint.Close(); peer.Close(); return nil }, nil

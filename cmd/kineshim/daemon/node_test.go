@@ -11,7 +11,6 @@ import (
 	"kineshim/internal/config"
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
-	"kineshim/postgres"
 	"kineshim/raftwitness/member"
 	"kineshim/testkit/pgtest/pgbin"
 )
@@ -30,7 +29,14 @@ func TestNewNode_ToleratesMissingApplicationCertificate(t *testing.T) {
 		t.Fatal(err)
 	}
 	e, err := ids[0].Enrolment(authority, time.Hour)
-	if err := errors.Join(err, e.Save(data), passwords.Save(data, postgres.NewSecrets())); err != nil {
+	if err != nil {
+		t.Fatal(err)
+	}
+	secrets, err := passwords.Generate()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(e.Save(data), passwords.SaveEncoded(data, secrets)); err != nil {
 		t.Fatal(err)
 	}
 	cfg, err := config.ParseNode("a.yaml", fmt.Appendf(nil, `

@@ -13,14 +13,13 @@ func (n *node) newPostgresSuccessor(major int) (*pgupgrade.Successor, error) {
 	c := pgupgrade.Config{Node: n.pc, Adopter: n.pg}
 	now := enroll.LocalPostgres(n.config.Current(), n.pc.Secrets, n.log)
 	c.Node.Settings, c.Node.Applications = now.Settings, now.Applications
-	c.Node.Secrets = n.pg.Secrets()
 	c.Node.TLS = n.certs.PostgresClient()
 	if major == 0 {
 		return pgupgrade.New(c)
 	}
 	ctx := context.Background() // the called functions have their own time limits
 	var err error
-	if c.Node.Secrets, err = n.renewer.Passwords.ForCopy(ctx); err != nil {
+	if c.Node.Secrets, err = n.pg.Dialer.PeerSecrets(ctx); err != nil {
 		return nil, err
 	}
 	if c.BinDir, err = n.pg.ProgramsOf(ctx, major); err != nil {
