@@ -3,13 +3,18 @@ package backup
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"kineshim/backup/catalog"
 	"kineshim/internal/health"
 	pb "kineshim/proto"
+)
+
+// These begin the details of two problems. The other server removes them when it adopts those.
+const (
+	configFailingPrefix = "the configuration is not being backed up: "
+	dumpFailingPrefix   = "an application database is not being backed up: "
 )
 
 // summaries has an entry for each of the backup's checks.
@@ -31,32 +36,16 @@ func problem(code health.Code, text string) health.Condition {
 }
 
 // Conditions returns those of a status, which is nil if no backup is configured.
-func Conditions(s *pb.BackupStatus) (all health.Report) {
-	if len(s.GetConditions()) > 0 {
-		all = pb.ReportOf(s.GetConditions())
-		if has(all, health.BackupDamaged) && !has(all, health.BackupDiverged) { // from 0.4.0
-			all = append(all, health.Condition{Code: health.BackupDiverged, Status: health.Unknown, Unsupported: true})
-		}
-		return all
+func Conditions(s *pb.BackupStatus) health.Report {
+	if s != nil {
+		return pb.ReportOf(s.GetConditions())
 	}
 
-	all = make(health.Report, 0, len(summaries))
-	for _, text := range s.GetProblems() { // from an older release
-		all = append(all, problem(health.ReleasedBackupCode(text), text))
-	}
+	all := make(health.Report, 0, len(summaries))
 	for code := range summaries {
-		switch {
-		case s == nil:
-			all = append(all, health.Pass(code, ""))
-		case !all.Get(code, "").Fails():
-			all = append(all, health.Condition{Code: code, Status: health.Unknown, Unsupported: true})
-		}
+		all = append(all, health.Pass(code, ""))
 	}
 	return all
-}
-
-func has(r health.Report, code health.Code) bool {
-	return slices.ContainsFunc(r, func(c health.Condition) bool { return c.Code == code })
 }
 
 // setConditions also derives the problems.
@@ -104,10 +93,10 @@ func (m *Manager) conditions(s *pb.BackupStatus, behind, unverified string, now 
 		check(health.BackupIncomplete, h.incomplete, h.config.succeeded(), time.Time{}),
 		check(health.BackupUnverified, unverified, err == nil, verified),
 		check(health.BackupBehind, behind, uploads, uploaded),
-		check(health.BackupConfigFailing, overdue(h.config, health.PhraseBackupConfig), h.config.succeeded(), time.Time{}),
-		check(health.BackupDumpFailing, overdue(h.dump, health.PhraseBackupDump), h.dump.succeeded(), time.Time{}),
+		check(health.BackupConfigFailing, overdue(h.config, configFailingPrefix), h.config.succeeded(), time.Time{}),
+		check(health.BackupDumpFailing, overdue(h.dump, dumpFailingPrefix), h.dump.succeeded(), time.Time{}),
 		check(health.BackupDumpUnusable, unusable, loaded, time.Time{}),
-		check(health.BackupOneServer, overdue(access, fmt.Sprintf("%s%s: ", health.PhraseBackupOneServer, m.Node)),
+		check(health.BackupOneServer, overdue(access, "only one server can make backups: "+m.Node+": "),
 			able, time.Time{}),
 		m.job.divergence(),
 	}

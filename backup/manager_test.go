@@ -12,7 +12,6 @@ import (
 	"kineshim/backup/backuptest"
 	"kineshim/backup/catalog"
 	"kineshim/internal/config"
-	"kineshim/internal/health"
 	"kineshim/kineshim/snapshot"
 )
 
@@ -158,12 +157,12 @@ func TestManager_DestinationOutage(t *testing.T) {
 				c.write()
 				c.hold(minOverdue - 5*time.Second)
 				c.wait(10 * time.Second)
-				c.hold(time.Minute, health.PhraseBackupBehind)
+				c.hold(time.Minute, "lacks the changes since")
 				c.b.restart(5 * time.Second)
 				c.wait(3 * time.Second)
-				c.hold(time.Minute, health.PhraseBackupBehind)
+				c.hold(time.Minute, "lacks the changes since")
 				c.wait(idle)
-				s := c.problems(health.PhraseBackupBehind)
+				s := c.problems("lacks the changes since")
 				if s.GetUnstoredMs() < (minOverdue+idle).Milliseconds() || s.GetError() == "" {
 					c.Fatalf("status %v", s)
 				}
@@ -207,7 +206,7 @@ func TestManager_DestinationFailsForOneNode(t *testing.T) {
 		c.works(1)
 		c.hold(minOverdue - time.Minute)
 		c.wait(2 * time.Minute)
-		c.hold(time.Minute, health.PhraseBackupOneServer+"b")
+		c.hold(time.Minute, "only one server can make backups: b")
 		c.wait(time.Hour)
 		c.works(1)
 		if calls := c.counts(); calls["list"] > 20 || calls["snapshot"] > 0 {
@@ -233,7 +232,7 @@ func TestManager_SnapshotAfterLostChanges(t *testing.T) {
 			}
 			c.data.Load().Commit(snapshot.Row{Key: "large"})
 			c.wait(idle)
-			c.problems(health.PhraseBackupBehind)
+			c.problems("lacks the changes since")
 			for _, n := range []*node{c.a, c.b} {
 				m := n.manager.Load()
 				m.mu.Lock()
@@ -363,7 +362,7 @@ func TestManager_ProblemsSurviveHandovers(t *testing.T) {
 		c.broken.Store(true)
 		c.version.Add(1)
 		c.wait(minOverdue + 7*time.Minute)
-		all := []string{"damaged", "lacks the token", health.PhraseBackupDump}
+		all := []string{"damaged", "lacks the token", dumpFailingPrefix}
 		c.problems(all...)
 		c.primary.Store(c.b)
 		c.hold(time.Minute, all...)
@@ -386,7 +385,7 @@ func TestManager_VerificationOverdue(t *testing.T) {
 		c.b.start()
 		c.hold(minOverdue - time.Minute)
 		c.wait(2 * time.Minute)
-		c.problems(health.PhraseBackupBehind, health.PhraseBackupUnverified)
+		c.problems("lacks the changes since", "has not been verified")
 		c.setDestination(up)
 		c.wait(maxRetryPause)
 		c.healthy()

@@ -69,8 +69,8 @@ func (h *outcomes) adopt(theirs health.Report, now time.Time) {
 		read: h.read, upload: h.upload, alone: h.alone, probe: h.probe, damageFound: h.damageFound,
 		damage: problem(health.BackupDamaged), unverified: problem(health.BackupUnverified),
 		incomplete: problem(health.BackupIncomplete),
-		config:     overdue(health.BackupConfigFailing, health.PhraseBackupConfig),
-		dump:       overdue(health.BackupDumpFailing, health.PhraseBackupDump),
+		config:     overdue(health.BackupConfigFailing, configFailingPrefix),
+		dump:       overdue(health.BackupDumpFailing, dumpFailingPrefix),
 	}
 	if h.damage == "" {
 		h.damageFound = now // so it is the time at which the problem appeared
@@ -98,7 +98,7 @@ func (m *Manager) Status() *pb.BackupStatus {
 		own.Error = cmp.Or(own.GetError(), other.GetError())
 	}
 	if first := conditions.Get(second.Code, ""); second.Fails() ||
-		first.Status == health.OK && second.Status == health.Unknown && !second.Unsupported {
+		first.Status == health.OK && second.Status == health.Unknown {
 		setConditions(own, append(conditions.Where(func(c health.Condition) bool { return c.Code != second.Code }), second))
 	}
 	return own
@@ -150,7 +150,8 @@ func (m *Manager) ownStatus(now time.Time) *pb.BackupStatus {
 	if oldest := j.oldestUnstored(s.StoredRevision, m.uploading); !oldest.IsZero() {
 		s.UnstoredMs = max(1, now.Sub(oldest).Milliseconds())
 		if now.Sub(oldest) > max(minOverdue, 3*j.settings.Interval) {
-			behind = health.PhraseBackupBehind + catalog.Format(oldest) + ": " + cmp.Or(s.GetError(), "see the log of "+m.Node)
+			behind = "the backup lacks the changes since " + catalog.Format(oldest) + ": " +
+				cmp.Or(s.GetError(), "see the log of "+m.Node)
 		}
 	}
 	setConditions(s, m.conditions(s, behind, unverified, now))
@@ -184,7 +185,7 @@ func (m *Manager) describeListing(s *pb.BackupStatus, databases []config.Applica
 	if since.IsZero() || now.Sub(since).Abs() <= verificationOverdue || starting {
 		return ""
 	}
-	return health.PhraseBackupUnverified + catalog.Format(since) + ": run shimctl backup verify"
+	return "the backup has not been verified since " + catalog.Format(since) + ": run shimctl backup verify"
 }
 
 // oldestUnstored returns the time of the oldest change that should be stored; zero if there is none.

@@ -15,13 +15,12 @@ import (
 	"kineshim/backup/changes"
 	"kineshim/backup/replay"
 	"kineshim/internal/bytesize"
-	"kineshim/internal/health"
 	"kineshim/kineshim/snapshot"
 )
 
 // errBroken is wrapped by a verification that has found a wrong backup, as opposed to one that
 // couldn't be completed.
-var errBroken = errors.New(health.PhraseBackupDamaged)
+var errBroken = errors.New("the backup failed its verification")
 
 // verify restores the newest backup aside, and compares it with the live data. If it is right, old
 // objects expire. If not, a new full backup replaces it.

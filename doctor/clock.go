@@ -40,10 +40,6 @@ func (n *node) checkClocks(clock probe.Clock, all []reached) []finding.Finding {
 
 func (n *node) evaluateClock(f *finding.Group, r reached) {
 	a := r.answer
-	if a.Clock.IsZero() {
-		f.OK("%s doesn't report its time, because its version is older than this one", r.member.name)
-		return
-	}
 	within := a.Answered.Sub(a.Asked) / 2
 	ahead := a.Clock.Sub(a.Asked.Add(within))
 	text := fmt.Sprintf("the clock of %s is %s (within %s)", r.member.name, clockOffset(ahead), formatDuration(within))

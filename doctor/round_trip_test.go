@@ -74,8 +74,6 @@ func TestClocks_ReportsSkew(t *testing.T) {
 			[]string{synchronized, "warn don't depend on clocks // timedatectl"}},
 		"unknown": {good, at(6*time.Second, 3*time.Second),
 			[]string{synchronized, "ok the clock of b is 6.0 s ahead"}},
-		"an older version": {good, []reached{{member: n.member(t, "w"), asked: true}},
-			[]string{synchronized, "ok w doesn't report its time"}},
 		"no member responded": {good, []reached{{member: n.member(t, "w"), asked: true, askErr: errors.New("no")}, {}},
 			[]string{synchronized}},
 		"nothing keeps it": {fakeClock{}, nil, []string{"warn is not synchronized // timedatectl set-ntp true"}},

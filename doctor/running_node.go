@@ -9,7 +9,6 @@ import (
 
 	"kineshim/doctor/finding"
 	"kineshim/internal/health"
-	"kineshim/internal/version"
 	"kineshim/proto"
 	"kineshim/status/checks"
 )
@@ -68,7 +67,7 @@ func addConditions(f *finding.Group, r health.Report) {
 
 // evaluateVersions compares the running versions with the installed one, which is shimctl's.
 func (n *node) evaluateVersions(f *finding.Group, installed string) {
-	here := version.Name(n.status.GetVersion())
+	here := n.status.GetVersion()
 	if here != installed {
 		f.Warn("once both servers have the package, and the witness runs that version: sudo shimctl maintenance restart",
 			"kineshim %s is running here, but %s is installed: it takes effect with the next restart", here, installed)
@@ -76,7 +75,7 @@ func (n *node) evaluateVersions(f *finding.Group, installed string) {
 		f.OK("kineshim %s is running here, the same version as shimctl", here)
 	}
 	for _, s := range n.status.GetNodes() {
-		if v := version.Name(s.GetState().GetVersion()); !s.GetSelf() && v != "" && v != here {
+		if v := s.GetState().GetVersion(); !s.GetSelf() && v != "" && v != here {
 			f.Warn("install the same version on both", "%s runs kineshim %s, but this node runs %s", s.GetName(), v, here)
 		}
 	}

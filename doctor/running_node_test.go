@@ -12,6 +12,7 @@ import (
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthtest"
 	"kineshim/status/checks"
+	"kineshim/status/checks/checkstest"
 )
 
 func TestDaemon_Findings(t *testing.T) {
@@ -54,6 +55,7 @@ func TestDaemon_Findings(t *testing.T) {
 			if tc.spoil != nil {
 				tc.spoil(n)
 			}
+			n.status = checkstest.WithReport(n.status)
 			doctortest.Expect(t, n.checkDaemon(tc.err, "v1"), tc.want...)
 		})
 	}

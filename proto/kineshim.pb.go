@@ -4299,11 +4299,10 @@ type StatusResponse struct {
 	ClientAddress string                 `protobuf:"bytes,18,opt,name=client_address,json=clientAddress,proto3" json:"client_address,omitempty"`    // host:port of this node's etcd API for clients on its machine
 	Revoked       []string               `protobuf:"bytes,19,rep,name=revoked,proto3" json:"revoked,omitempty"`                                     // operators whose certificates are revoked
 	Level         uint32                 `protobuf:"varint,20,opt,name=level,proto3" json:"level,omitempty"`                                        // the cluster record's, which all members must support
-	Warnings      []string               `protobuf:"bytes,21,rep,name=warnings,proto3" json:"warnings,omitempty"`                                   // problems that need an operator, but don't prevent a failover
 	Synchronous   bool                   `protobuf:"varint,17,opt,name=synchronous,proto3" json:"synchronous,omitempty"`                            // every commit waits for the standby, even in solo mode: a forced promotion would lose nothing
 	AlarmFailures []*AlarmFailure        `protobuf:"bytes,22,rep,name=alarm_failures,json=alarmFailures,proto3" json:"alarm_failures,omitempty"`    // of all reachable members; each is also in warnings
 	Backup        *BackupStatus          `protobuf:"bytes,23,opt,name=backup,proto3" json:"backup,omitempty"`                                       // absent if no backup is configured
-	Conditions    []*Condition           `protobuf:"bytes,24,rep,name=conditions,proto3" json:"conditions,omitempty"`                               // the health report, worst impact first; empty before 0.4.0
+	Conditions    []*Condition           `protobuf:"bytes,24,rep,name=conditions,proto3" json:"conditions,omitempty"`                               // the health report, worst impact first
 	Applications  *ApplicationList       `protobuf:"bytes,25,opt,name=applications,proto3" json:"applications,omitempty"`                           // absent unless moving pods is enabled
 	OtherMayServe bool                   `protobuf:"varint,26,opt,name=other_may_serve,json=otherMayServe,proto3" json:"other_may_serve,omitempty"` // the other data node is unreachable from here, but the witness hears it
 	AlarmChannels []*AlarmChannels       `protobuf:"bytes,100,rep,name=alarm_channels,json=alarmChannels,proto3" json:"alarm_channels,omitempty"`   // of each member that has reported them; the others' are unknown
@@ -4472,13 +4471,6 @@ func (x *StatusResponse) GetLevel() uint32 {
 		return x.Level
 	}
 	return 0
-}
-
-func (x *StatusResponse) GetWarnings() []string {
-	if x != nil {
-		return x.Warnings
-	}
-	return nil
 }
 
 func (x *StatusResponse) GetSynchronous() bool {
@@ -5305,86 +5297,6 @@ func (x *FollowEvent) GetEvent() []byte {
 	return nil
 }
 
-type TakePasswordsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Secrets       []byte                 `protobuf:"bytes,1,opt,name=secrets,proto3" json:"secrets,omitempty"` // as in secrets.json
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *TakePasswordsRequest) Reset() {
-	*x = TakePasswordsRequest{}
-	mi := &file_kineshim_proto_msgTypes[59]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *TakePasswordsRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*TakePasswordsRequest) ProtoMessage() {}
-
-func (x *TakePasswordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[59]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use TakePasswordsRequest.ProtoReflect.Descriptor instead.
-func (*TakePasswordsRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{59}
-}
-
-func (x *TakePasswordsRequest) GetSecrets() []byte {
-	if x != nil {
-		return x.Secrets
-	}
-	return nil
-}
-
-type TakePasswordsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *TakePasswordsResponse) Reset() {
-	*x = TakePasswordsResponse{}
-	mi := &file_kineshim_proto_msgTypes[60]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *TakePasswordsResponse) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*TakePasswordsResponse) ProtoMessage() {}
-
-func (x *TakePasswordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[60]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use TakePasswordsResponse.ProtoReflect.Descriptor instead.
-func (*TakePasswordsResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{60}
-}
-
 type TakeAuthorityRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Authority     []byte                 `protobuf:"bytes,1,opt,name=authority,proto3" json:"authority,omitempty"` // key and certificate, PEM
@@ -5394,7 +5306,7 @@ type TakeAuthorityRequest struct {
 
 func (x *TakeAuthorityRequest) Reset() {
 	*x = TakeAuthorityRequest{}
-	mi := &file_kineshim_proto_msgTypes[61]
+	mi := &file_kineshim_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5406,7 +5318,7 @@ func (x *TakeAuthorityRequest) String() string {
 func (*TakeAuthorityRequest) ProtoMessage() {}
 
 func (x *TakeAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[61]
+	mi := &file_kineshim_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5419,7 +5331,7 @@ func (x *TakeAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*TakeAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{61}
+	return file_kineshim_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *TakeAuthorityRequest) GetAuthority() []byte {
@@ -5437,7 +5349,7 @@ type TakeAuthorityResponse struct {
 
 func (x *TakeAuthorityResponse) Reset() {
 	*x = TakeAuthorityResponse{}
-	mi := &file_kineshim_proto_msgTypes[62]
+	mi := &file_kineshim_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5449,7 +5361,7 @@ func (x *TakeAuthorityResponse) String() string {
 func (*TakeAuthorityResponse) ProtoMessage() {}
 
 func (x *TakeAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[62]
+	mi := &file_kineshim_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5462,7 +5374,7 @@ func (x *TakeAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*TakeAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{62}
+	return file_kineshim_proto_rawDescGZIP(), []int{60}
 }
 
 type RenewAuthorityRequest struct {
@@ -5475,7 +5387,7 @@ type RenewAuthorityRequest struct {
 
 func (x *RenewAuthorityRequest) Reset() {
 	*x = RenewAuthorityRequest{}
-	mi := &file_kineshim_proto_msgTypes[63]
+	mi := &file_kineshim_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5487,7 +5399,7 @@ func (x *RenewAuthorityRequest) String() string {
 func (*RenewAuthorityRequest) ProtoMessage() {}
 
 func (x *RenewAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[63]
+	mi := &file_kineshim_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5500,7 +5412,7 @@ func (x *RenewAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*RenewAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{63}
+	return file_kineshim_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *RenewAuthorityRequest) GetOperator() string {
@@ -5526,7 +5438,7 @@ type RenewAuthorityResponse struct {
 
 func (x *RenewAuthorityResponse) Reset() {
 	*x = RenewAuthorityResponse{}
-	mi := &file_kineshim_proto_msgTypes[64]
+	mi := &file_kineshim_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5538,7 +5450,7 @@ func (x *RenewAuthorityResponse) String() string {
 func (*RenewAuthorityResponse) ProtoMessage() {}
 
 func (x *RenewAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[64]
+	mi := &file_kineshim_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5551,7 +5463,7 @@ func (x *RenewAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*RenewAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{64}
+	return file_kineshim_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *RenewAuthorityResponse) GetWaiting() string {
@@ -5956,7 +5868,7 @@ const file_kineshim_proto_rawDesc = "" +
 	"\x02on\x18\x02 \x03(\tR\x02on\x12*\n" +
 	"\x11backup_unix_milli\x18\x03 \x01(\x03R\x0fbackupUnixMilli\x12%\n" +
 	"\x0ebackup_unknown\x18\x04 \x01(\bR\rbackupUnknown\x12\x14\n" +
-	"\x05empty\x18\x05 \x01(\bR\x05empty\"\x99\a\n" +
+	"\x05empty\x18\x05 \x01(\bR\x05empty\"\x83\a\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x12\n" +
@@ -5978,8 +5890,7 @@ const file_kineshim_proto_rawDesc = "" +
 	"\x04busy\x18\x10 \x01(\tR\x04busy\x12%\n" +
 	"\x0eclient_address\x18\x12 \x01(\tR\rclientAddress\x12\x18\n" +
 	"\arevoked\x18\x13 \x03(\tR\arevoked\x12\x14\n" +
-	"\x05level\x18\x14 \x01(\rR\x05level\x12\x1a\n" +
-	"\bwarnings\x18\x15 \x03(\tR\bwarnings\x12 \n" +
+	"\x05level\x18\x14 \x01(\rR\x05level\x12 \n" +
 	"\vsynchronous\x18\x11 \x01(\bR\vsynchronous\x12@\n" +
 	"\x0ealarm_failures\x18\x16 \x03(\v2\x19.kineshim.v1.AlarmFailureR\ralarmFailures\x121\n" +
 	"\x06backup\x18\x17 \x01(\v2\x19.kineshim.v1.BackupStatusR\x06backup\x126\n" +
@@ -5988,7 +5899,7 @@ const file_kineshim_proto_rawDesc = "" +
 	"conditions\x12@\n" +
 	"\fapplications\x18\x19 \x01(\v2\x1c.kineshim.v1.ApplicationListR\fapplications\x12&\n" +
 	"\x0fother_may_serve\x18\x1a \x01(\bR\rotherMayServe\x12A\n" +
-	"\x0ealarm_channels\x18d \x03(\v2\x1a.kineshim.v1.AlarmChannelsR\ralarmChannels\"\xec\x03\n" +
+	"\x0ealarm_channels\x18d \x03(\v2\x1a.kineshim.v1.AlarmChannelsR\ralarmChannelsJ\x04\b\x15\x10\x16\"\xec\x03\n" +
 	"\fBackupStatus\x12 \n" +
 	"\vdestination\x18\x01 \x01(\tR\vdestination\x12\x1a\n" +
 	"\buploader\x18\x02 \x01(\tR\buploader\x12'\n" +
@@ -6054,10 +5965,7 @@ const file_kineshim_proto_rawDesc = "" +
 	"\x06events\x18\x02 \x03(\v2\x18.kineshim.v1.FollowEventR\x06events\"5\n" +
 	"\vFollowEvent\x12\x10\n" +
 	"\x03row\x18\x01 \x01(\x03R\x03row\x12\x14\n" +
-	"\x05event\x18\x02 \x01(\fR\x05event\"0\n" +
-	"\x14TakePasswordsRequest\x12\x18\n" +
-	"\asecrets\x18\x01 \x01(\fR\asecrets\"\x17\n" +
-	"\x15TakePasswordsResponse\"4\n" +
+	"\x05event\x18\x02 \x01(\fR\x05event\"4\n" +
 	"\x14TakeAuthorityRequest\x12\x1c\n" +
 	"\tauthority\x18\x01 \x01(\fR\tauthority\"\x17\n" +
 	"\x15TakeAuthorityResponse\"K\n" +
@@ -6099,10 +6007,9 @@ const file_kineshim_proto_rawDesc = "" +
 	"\aRestore\x12\x1b.kineshim.v1.RestoreRequest\x1a\x1c.kineshim.v1.RestoreResponse(\x01\x12C\n" +
 	"\x06Verify\x12\x1a.kineshim.v1.VerifyRequest\x1a\x1b.kineshim.v1.VerifyResponse0\x01\x12M\n" +
 	"\n" +
-	"AcceptLoss\x12\x1e.kineshim.v1.AcceptLossRequest\x1a\x1f.kineshim.v1.AcceptLossResponse2\xb6\x01\n" +
+	"AcceptLoss\x12\x1e.kineshim.v1.AcceptLossRequest\x1a\x1f.kineshim.v1.AcceptLossResponse2^\n" +
 	"\rAuthorityPeer\x12M\n" +
-	"\x04Take\x12!.kineshim.v1.TakeAuthorityRequest\x1a\".kineshim.v1.TakeAuthorityResponse\x12V\n" +
-	"\rTakePasswords\x12!.kineshim.v1.TakePasswordsRequest\x1a\".kineshim.v1.TakePasswordsResponse2d\n" +
+	"\x04Take\x12!.kineshim.v1.TakeAuthorityRequest\x1a\".kineshim.v1.TakeAuthorityResponse2d\n" +
 	"\x10AuthorityControl\x12P\n" +
 	"\x05Renew\x12\".kineshim.v1.RenewAuthorityRequest\x1a#.kineshim.v1.RenewAuthorityResponseB\x10Z\x0ekineshim/protob\x06proto3"
 
@@ -6118,7 +6025,7 @@ func file_kineshim_proto_rawDescGZIP() []byte {
 	return file_kineshim_proto_rawDescData
 }
 
-var file_kineshim_proto_msgTypes = make([]protoimpl.MessageInfo, 65)
+var file_kineshim_proto_msgTypes = make([]protoimpl.MessageInfo, 63)
 var file_kineshim_proto_goTypes = []any{
 	(*Progress)(nil),                // 0: kineshim.v1.Progress
 	(*NodeState)(nil),               // 1: kineshim.v1.NodeState
@@ -6179,12 +6086,10 @@ var file_kineshim_proto_goTypes = []any{
 	(*FollowResponse)(nil),          // 56: kineshim.v1.FollowResponse
 	(*FollowCommit)(nil),            // 57: kineshim.v1.FollowCommit
 	(*FollowEvent)(nil),             // 58: kineshim.v1.FollowEvent
-	(*TakePasswordsRequest)(nil),    // 59: kineshim.v1.TakePasswordsRequest
-	(*TakePasswordsResponse)(nil),   // 60: kineshim.v1.TakePasswordsResponse
-	(*TakeAuthorityRequest)(nil),    // 61: kineshim.v1.TakeAuthorityRequest
-	(*TakeAuthorityResponse)(nil),   // 62: kineshim.v1.TakeAuthorityResponse
-	(*RenewAuthorityRequest)(nil),   // 63: kineshim.v1.RenewAuthorityRequest
-	(*RenewAuthorityResponse)(nil),  // 64: kineshim.v1.RenewAuthorityResponse
+	(*TakeAuthorityRequest)(nil),    // 59: kineshim.v1.TakeAuthorityRequest
+	(*TakeAuthorityResponse)(nil),   // 60: kineshim.v1.TakeAuthorityResponse
+	(*RenewAuthorityRequest)(nil),   // 61: kineshim.v1.RenewAuthorityRequest
+	(*RenewAuthorityResponse)(nil),  // 62: kineshim.v1.RenewAuthorityResponse
 }
 var file_kineshim_proto_depIdxs = []int32{
 	0,  // 0: kineshim.v1.NodeState.progress:type_name -> kineshim.v1.Progress
@@ -6240,39 +6145,37 @@ var file_kineshim_proto_depIdxs = []int32{
 	39, // 50: kineshim.v1.Control.Restore:input_type -> kineshim.v1.RestoreRequest
 	31, // 51: kineshim.v1.Control.Verify:input_type -> kineshim.v1.VerifyRequest
 	33, // 52: kineshim.v1.Control.AcceptLoss:input_type -> kineshim.v1.AcceptLossRequest
-	61, // 53: kineshim.v1.AuthorityPeer.Take:input_type -> kineshim.v1.TakeAuthorityRequest
-	59, // 54: kineshim.v1.AuthorityPeer.TakePasswords:input_type -> kineshim.v1.TakePasswordsRequest
-	63, // 55: kineshim.v1.AuthorityControl.Renew:input_type -> kineshim.v1.RenewAuthorityRequest
-	1,  // 56: kineshim.v1.Peer.Exchange:output_type -> kineshim.v1.NodeState
-	8,  // 57: kineshim.v1.Peer.BeginRebuild:output_type -> kineshim.v1.BeginRebuildResponse
-	10, // 58: kineshim.v1.Peer.Switchover:output_type -> kineshim.v1.PromoteResponse
-	14, // 59: kineshim.v1.Peer.SetPaused:output_type -> kineshim.v1.SetPausedResponse
-	16, // 60: kineshim.v1.Peer.Revoke:output_type -> kineshim.v1.RevokeResponse
-	18, // 61: kineshim.v1.Peer.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
-	24, // 62: kineshim.v1.Peer.Replace:output_type -> kineshim.v1.ReplaceResponse
-	20, // 63: kineshim.v1.Peer.Migrate:output_type -> kineshim.v1.MigrateResponse
-	32, // 64: kineshim.v1.Peer.Verify:output_type -> kineshim.v1.VerifyResponse
-	54, // 65: kineshim.v1.Reads.ReadIndex:output_type -> kineshim.v1.ReadIndexResponse
-	56, // 66: kineshim.v1.Replication.Follow:output_type -> kineshim.v1.FollowResponse
-	48, // 67: kineshim.v1.Control.Status:output_type -> kineshim.v1.StatusResponse
-	10, // 68: kineshim.v1.Control.Promote:output_type -> kineshim.v1.PromoteResponse
-	12, // 69: kineshim.v1.Control.PreviewForce:output_type -> kineshim.v1.PreviewForceResponse
-	14, // 70: kineshim.v1.Control.SetPaused:output_type -> kineshim.v1.SetPausedResponse
-	16, // 71: kineshim.v1.Control.Revoke:output_type -> kineshim.v1.RevokeResponse
-	18, // 72: kineshim.v1.Control.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
-	22, // 73: kineshim.v1.Control.UpgradePostgres:output_type -> kineshim.v1.UpgradePostgresResponse
-	24, // 74: kineshim.v1.Control.Replace:output_type -> kineshim.v1.ReplaceResponse
-	26, // 75: kineshim.v1.Control.PreviewAlone:output_type -> kineshim.v1.PreviewAloneResponse
-	30, // 76: kineshim.v1.Control.ServeAlone:output_type -> kineshim.v1.ServeAloneResponse
-	38, // 77: kineshim.v1.Control.History:output_type -> kineshim.v1.HistoryResponse
-	40, // 78: kineshim.v1.Control.Restore:output_type -> kineshim.v1.RestoreResponse
-	32, // 79: kineshim.v1.Control.Verify:output_type -> kineshim.v1.VerifyResponse
-	34, // 80: kineshim.v1.Control.AcceptLoss:output_type -> kineshim.v1.AcceptLossResponse
-	62, // 81: kineshim.v1.AuthorityPeer.Take:output_type -> kineshim.v1.TakeAuthorityResponse
-	60, // 82: kineshim.v1.AuthorityPeer.TakePasswords:output_type -> kineshim.v1.TakePasswordsResponse
-	64, // 83: kineshim.v1.AuthorityControl.Renew:output_type -> kineshim.v1.RenewAuthorityResponse
-	56, // [56:84] is the sub-list for method output_type
-	28, // [28:56] is the sub-list for method input_type
+	59, // 53: kineshim.v1.AuthorityPeer.Take:input_type -> kineshim.v1.TakeAuthorityRequest
+	61, // 54: kineshim.v1.AuthorityControl.Renew:input_type -> kineshim.v1.RenewAuthorityRequest
+	1,  // 55: kineshim.v1.Peer.Exchange:output_type -> kineshim.v1.NodeState
+	8,  // 56: kineshim.v1.Peer.BeginRebuild:output_type -> kineshim.v1.BeginRebuildResponse
+	10, // 57: kineshim.v1.Peer.Switchover:output_type -> kineshim.v1.PromoteResponse
+	14, // 58: kineshim.v1.Peer.SetPaused:output_type -> kineshim.v1.SetPausedResponse
+	16, // 59: kineshim.v1.Peer.Revoke:output_type -> kineshim.v1.RevokeResponse
+	18, // 60: kineshim.v1.Peer.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
+	24, // 61: kineshim.v1.Peer.Replace:output_type -> kineshim.v1.ReplaceResponse
+	20, // 62: kineshim.v1.Peer.Migrate:output_type -> kineshim.v1.MigrateResponse
+	32, // 63: kineshim.v1.Peer.Verify:output_type -> kineshim.v1.VerifyResponse
+	54, // 64: kineshim.v1.Reads.ReadIndex:output_type -> kineshim.v1.ReadIndexResponse
+	56, // 65: kineshim.v1.Replication.Follow:output_type -> kineshim.v1.FollowResponse
+	48, // 66: kineshim.v1.Control.Status:output_type -> kineshim.v1.StatusResponse
+	10, // 67: kineshim.v1.Control.Promote:output_type -> kineshim.v1.PromoteResponse
+	12, // 68: kineshim.v1.Control.PreviewForce:output_type -> kineshim.v1.PreviewForceResponse
+	14, // 69: kineshim.v1.Control.SetPaused:output_type -> kineshim.v1.SetPausedResponse
+	16, // 70: kineshim.v1.Control.Revoke:output_type -> kineshim.v1.RevokeResponse
+	18, // 71: kineshim.v1.Control.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
+	22, // 72: kineshim.v1.Control.UpgradePostgres:output_type -> kineshim.v1.UpgradePostgresResponse
+	24, // 73: kineshim.v1.Control.Replace:output_type -> kineshim.v1.ReplaceResponse
+	26, // 74: kineshim.v1.Control.PreviewAlone:output_type -> kineshim.v1.PreviewAloneResponse
+	30, // 75: kineshim.v1.Control.ServeAlone:output_type -> kineshim.v1.ServeAloneResponse
+	38, // 76: kineshim.v1.Control.History:output_type -> kineshim.v1.HistoryResponse
+	40, // 77: kineshim.v1.Control.Restore:output_type -> kineshim.v1.RestoreResponse
+	32, // 78: kineshim.v1.Control.Verify:output_type -> kineshim.v1.VerifyResponse
+	34, // 79: kineshim.v1.Control.AcceptLoss:output_type -> kineshim.v1.AcceptLossResponse
+	60, // 80: kineshim.v1.AuthorityPeer.Take:output_type -> kineshim.v1.TakeAuthorityResponse
+	62, // 81: kineshim.v1.AuthorityControl.Renew:output_type -> kineshim.v1.RenewAuthorityResponse
+	55, // [55:82] is the sub-list for method output_type
+	28, // [28:55] is the sub-list for method input_type
 	28, // [28:28] is the sub-list for extension type_name
 	28, // [28:28] is the sub-list for extension extendee
 	0,  // [0:28] is the sub-list for field type_name
@@ -6290,7 +6193,7 @@ func file_kineshim_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kineshim_proto_rawDesc), len(file_kineshim_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   65,
+			NumMessages:   63,
 			NumExtensions: 0,
 			NumServices:   6,
 		},

@@ -1326,8 +1326,7 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	AuthorityPeer_Take_FullMethodName          = "/kineshim.v1.AuthorityPeer/Take"
-	AuthorityPeer_TakePasswords_FullMethodName = "/kineshim.v1.AuthorityPeer/TakePasswords"
+	AuthorityPeer_Take_FullMethodName = "/kineshim.v1.AuthorityPeer/Take"
 )
 
 // AuthorityPeerClient is the client API for AuthorityPeer service.
@@ -1339,9 +1338,6 @@ type AuthorityPeerClient interface {
 	// Take sends the next CA with its key. When it returns, the node and its PostgreSQL durably trust
 	// that CA.
 	Take(ctx context.Context, in *TakeAuthorityRequest, opts ...grpc.CallOption) (*TakeAuthorityResponse, error)
-	// TakePasswords sends the standby the primary's secrets.json. Older versions use it to rotate
-	// PostgreSQL's passwords; this one only completes such a rotation, or updates the file's label.
-	TakePasswords(ctx context.Context, in *TakePasswordsRequest, opts ...grpc.CallOption) (*TakePasswordsResponse, error)
 }
 
 type authorityPeerClient struct {
@@ -1362,16 +1358,6 @@ func (c *authorityPeerClient) Take(ctx context.Context, in *TakeAuthorityRequest
 	return out, nil
 }
 
-func (c *authorityPeerClient) TakePasswords(ctx context.Context, in *TakePasswordsRequest, opts ...grpc.CallOption) (*TakePasswordsResponse, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(TakePasswordsResponse)
-	err := c.cc.Invoke(ctx, AuthorityPeer_TakePasswords_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
 // AuthorityPeerServer is the server API for AuthorityPeer service.
 // All implementations must embed UnimplementedAuthorityPeerServer
 // for forward compatibility.
@@ -1381,9 +1367,6 @@ type AuthorityPeerServer interface {
 	// Take sends the next CA with its key. When it returns, the node and its PostgreSQL durably trust
 	// that CA.
 	Take(context.Context, *TakeAuthorityRequest) (*TakeAuthorityResponse, error)
-	// TakePasswords sends the standby the primary's secrets.json. Older versions use it to rotate
-	// PostgreSQL's passwords; this one only completes such a rotation, or updates the file's label.
-	TakePasswords(context.Context, *TakePasswordsRequest) (*TakePasswordsResponse, error)
 	mustEmbedUnimplementedAuthorityPeerServer()
 }
 
@@ -1396,9 +1379,6 @@ type UnimplementedAuthorityPeerServer struct{}
 
 func (UnimplementedAuthorityPeerServer) Take(context.Context, *TakeAuthorityRequest) (*TakeAuthorityResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Take not implemented")
-}
-func (UnimplementedAuthorityPeerServer) TakePasswords(context.Context, *TakePasswordsRequest) (*TakePasswordsResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method TakePasswords not implemented")
 }
 func (UnimplementedAuthorityPeerServer) mustEmbedUnimplementedAuthorityPeerServer() {}
 func (UnimplementedAuthorityPeerServer) testEmbeddedByValue()                       {}
@@ -1439,24 +1419,6 @@ func _AuthorityPeer_Take_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
-func _AuthorityPeer_TakePasswords_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(TakePasswordsRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(AuthorityPeerServer).TakePasswords(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: AuthorityPeer_TakePasswords_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(AuthorityPeerServer).TakePasswords(ctx, req.(*TakePasswordsRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
 // AuthorityPeer_ServiceDesc is the grpc.ServiceDesc for AuthorityPeer service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1467,10 +1429,6 @@ var AuthorityPeer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Take",
 			Handler:    _AuthorityPeer_Take_Handler,
-		},
-		{
-			MethodName: "TakePasswords",
-			Handler:    _AuthorityPeer_TakePasswords_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -11,10 +11,10 @@ import (
 // AlarmAnswer is what another member has answered about alarms.
 type AlarmAnswer struct {
 	record.Member
-	// Answered: the member responded. Answer is JSON, and empty from older versions.
+	// Answered: the member responded. Answer is JSON.
 	Answered bool
 	Answer   []byte
-	// Report is its health report, if that was asked for; nil from older versions.
+	// Report is its health report, if that was asked for; nil if it has none for this member.
 	Report []byte
 }
 

@@ -60,7 +60,7 @@ func versionOf(p record.Program) string {
 	if p.Version == "" {
 		return "an older version"
 	}
-	return version.Name(p.Version)
+	return p.Version
 }
 
 // requireLevel limits this voter to others that understand the newest record in its log.

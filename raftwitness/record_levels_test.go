@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/record"
 	"kineshim/internal/health"
+	"kineshim/internal/record"
 	"kineshim/internal/version"
 	"kineshim/raftwitness/incarnation"
 	"kineshim/raftwitness/member"

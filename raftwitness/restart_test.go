@@ -132,11 +132,11 @@ func TestVoterWithoutItsLogDoesNotStart(t *testing.T) {
 	if err := os.Remove(log); err != nil {
 		t.Fatal(err)
 	}
-	refused(cfg, "must be enrolled anew")                 // released
+	refused(cfg, "must be re-enrolled")
 	if err := os.WriteFile(log, nil, 0o600); err != nil { // cut short by a power loss
 		t.Fatal(err)
 	}
-	refused(cfg, "must be enrolled anew") // released
+	refused(cfg, "must be re-enrolled")
 	if err := os.WriteFile(log, []byte(strings.Repeat("rubbish!", 4096)), 0o600); err != nil {
 		t.Fatal(err)
 	}

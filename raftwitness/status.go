@@ -135,8 +135,8 @@ func (n *Node) apart() (reasons map[string]string, kinds map[string]health.Exclu
 	}
 	if f := n.raft.GetConfiguration(); f.Error() == nil {
 		for _, m := range n.notJoined(f.Configuration()) {
-			reasons[m.Name] = fmt.Sprintf("re-enrolled as %s, %s. If certificates were renewed since, %s",
-				m.ServerID, health.PhraseNotJoined, incarnation.Wiped.Remedy(m))
+			reasons[m.Name] = fmt.Sprintf("re-enrolled as %s, it has not joined yet. If certificates were renewed since, %s",
+				m.ServerID, incarnation.Wiped.Remedy(m))
 			kinds[m.Name] = health.NotJoined
 		}
 	}

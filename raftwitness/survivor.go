@@ -105,7 +105,7 @@ func (n *Node) noteDisowned(m record.Member, address string, err error) {
 	n.refusals[m.ServerID] = refusal
 }
 
-var errDisowned = errors.New(health.PhraseDisowned)
+var errDisowned = errors.New("this node has probably been replaced")
 
 // disowned returns why the voter at the member's address is not in this node's cluster, although it
 // has the same cluster ID; nil if the error doesn't show that.

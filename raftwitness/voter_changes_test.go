@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/health"
 	"kineshim/internal/record"
 	"kineshim/raftwitness/incarnation"
 	"kineshim/raftwitness/member"
@@ -164,8 +163,8 @@ func TestEnrollment_FromBeforeCARenewalIsExplained(t *testing.T) {
 		why := c.node("b").Status().Apart["a"]
 		return strings.Contains(why, "renewed its certificates since") && strings.Contains(why, remedy)
 	})
-	if why := c.node("a").Status().Apart["b"]; !strings.Contains(why, health.PhraseNotJoined) ||
-		!strings.Contains(why, health.PhraseEnrolAnew+"on the primary's machine, run "+remedy) {
+	if why := c.node("a").Status().Apart["b"]; !strings.Contains(why, "it has not joined yet") ||
+		!strings.Contains(why, "it must be re-enrolled: on the primary's machine, run "+remedy) {
 		t.Errorf("the leader says %q", why)
 	}
 }

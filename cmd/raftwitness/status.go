@@ -107,12 +107,9 @@ func printClusters(all []statuspage.Cluster, stdout io.Writer) error {
 	return err
 }
 
-// overviewOf also accepts the view of an older witness that is still running.
+// overviewOf restores the age, which a view leaves out.
 func overviewOf(c statuspage.Cluster, now time.Time) overview.Overview {
-	o := overview.Overview{Headline: c.Headline, Causes: []overview.Cause{{Do: c.Do, Details: c.Why, Codes: c.Codes}}}
-	if c.Overview != nil {
-		o = *c.Overview
-	}
+	o := c.Overview
 	if c.Since != 0 {
 		o.Age = now.Sub(time.UnixMilli(c.Since))
 	}
@@ -120,15 +117,11 @@ func overviewOf(c statuspage.Cluster, now time.Time) overview.Overview {
 }
 
 func exitCodeFor(c statuspage.Cluster, check bool) int {
-	serving, armed := c.Conditions.Serving(), c.Conditions.Armed()
-	if c.Conditions == nil { // an older witness is still running
-		serving, armed = c.State == statuspage.Good || c.State == statuspage.Warn, c.State == statuspage.Good
-	}
-	healthy := c.State == statuspage.Good && (c.Conditions == nil || c.Conditions.Healthy())
+	healthy := c.State == statuspage.Good && c.Conditions.Healthy()
 	switch {
-	case !serving:
+	case !c.Conditions.Serving():
 		return exitNotServing
-	case !armed, check && !healthy:
+	case !c.Conditions.Armed(), check && !healthy:
 		return exitNotArmed
 	}
 	return 0

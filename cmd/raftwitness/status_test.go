@@ -17,9 +17,14 @@ import (
 	"kineshim/status/statuspage"
 )
 
+func clusterWith(id string, serving, armed bool) statuspage.Cluster {
+	c := statuspage.Cluster{ID: id}
+	c.Show(healthtest.Datastore(serving, armed), overview.Facts{})
+	return c
+}
+
 func TestStatus_ShowsEachClusterAndWorstExitCode(t *testing.T) {
-	view := statuspage.View{Clusters: []statuspage.Cluster{{ID: "home", State: statuspage.Good,
-		Headline: "a is the primary.", Since: 1}}}
+	view := statuspage.View{Clusters: []statuspage.Cluster{clusterWith("home", true, true)}}
 	page := &statuspage.Page{View: func() statuspage.View { return view }}
 	page.Access.PasswordFile = filepath.Join(t.TempDir(), "password")
 	if err := os.WriteFile(page.Access.PasswordFile, []byte("correct horse\n"), 0o600); err != nil {
@@ -36,15 +41,14 @@ func TestStatus_ShowsEachClusterAndWorstExitCode(t *testing.T) {
 		add  statuspage.Cluster
 		code int
 	}{
-		{statuspage.Cluster{ID: "club", State: statuspage.Good, Headline: "c is the primary."}, 0},
-		{statuspage.Cluster{ID: "shop", State: statuspage.Warn, Headline: "NOT ARMED", Why: []string{"paused"}},
-			exitNotArmed},
-		{statuspage.Cluster{ID: "mill", State: statuspage.Bad, Headline: "NEITHER"}, exitNotServing},
+		{clusterWith("club", true, true), 0},
+		{clusterWith("shop", true, false), exitNotArmed},
+		{clusterWith("mill", false, false), exitNotServing},
 	} {
 		view.Clusters = append(view.Clusters, c.add)
 		var out bytes.Buffer
 		if code, err := status(t.Context(), cfg, "", false, &out); code != c.code || err != nil ||
-			!strings.Contains(out.String(), "cluster "+c.add.ID+"\n"+c.add.Headline) {
+			!strings.Contains(out.String(), "cluster "+c.add.ID+"\n"+c.add.Overview.Headline) {
 			t.Errorf("%d, %v, want %d:\n%s", code, err, c.code, &out)
 		}
 	}
@@ -58,7 +62,7 @@ func TestStatus_ShowsEachClusterAndWorstExitCode(t *testing.T) {
 			t.Errorf("%q: %v, want %q", listen, err, want)
 		}
 	}
-	refusing := httptest.NewServer(http.NotFoundHandler()) // an older witness
+	refusing := httptest.NewServer(http.NotFoundHandler())
 	defer refusing.Close()
 	if code, err := status(t.Context(), config.Witness{HTTPListen: strings.TrimPrefix(refusing.URL, "http://")},
 		"", false, &bytes.Buffer{}); code != 1 || err == nil {

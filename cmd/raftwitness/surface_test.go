@@ -48,9 +48,9 @@ func statusExitCodes(t *testing.T) (items []string) {
 		t.Fatal(err)
 	}
 	for when, c := range map[string]statuspage.Cluster{
-		"failover is armed":            {State: statuspage.Good},
-		"failover is not armed":        {State: statuspage.Warn},
-		"the datastore is unavailable": {State: statuspage.Bad},
+		"failover is armed":            clusterWith("home", true, true),
+		"failover is not armed":        clusterWith("home", true, false),
+		"the datastore is unavailable": clusterWith("home", false, false),
 	} {
 		view.Clusters = []statuspage.Cluster{c}
 		items = append(items, exitCode("status, "+when, "status", "--config", path)...)

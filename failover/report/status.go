@@ -335,7 +335,7 @@ func noteRemote(w *pb.NodeStatus, v *datanode.View) {
 	// kineshim init --witness only reserves the witness's place, until a replacement fills it.
 	neverPaired := v.Record.StartLevel() != 0
 	if neverPaired && len(v.Record.Replaced) == 0 && !w.Reachable {
-		w.Health, w.Exclusion = health.PhraseNotJoined, string(health.NotJoined)
+		w.Health, w.Exclusion = "it has not joined yet", string(health.NotJoined)
 	}
 }
 

@@ -17,7 +17,7 @@ import (
 	"kineshim/internal/record/recordtest"
 	"kineshim/postgres"
 	pb "kineshim/proto"
-	"kineshim/status/checks"
+	"kineshim/status/checks/checkstest"
 )
 
 func statusOf(f nodetest.Node) *pb.StatusResponse { return Status(f.Node, f.View()) }
@@ -215,7 +215,7 @@ func TestStatus_DisownedServerClaimsNoOutage(t *testing.T) {
 	f := nodetest.New("b", recordtest.Solo())
 	f.Store.Raft.Apart = map[string]string{"a": "a-1 answers under another CA"}
 	f.Store.Raft.Exclusions = map[string]health.Exclusion{"a": health.Disowned}
-	r := checks.Report(statusOf(f))
+	r := checkstest.Report(statusOf(f))
 	text := strings.Join(slices.Concat([]string{r.Headline()}, r.Why(), r.Do()), "\n")
 	if !strings.HasPrefix(text, "b has probably been replaced") || !strings.Contains(text, "node replace b") ||
 		strings.Contains(text, "--alone") || strings.Contains(text, "bring it back") {

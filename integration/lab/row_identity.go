@@ -46,8 +46,8 @@ var identityRows = []Row{
 		log := t.raftLog(t.W)
 		inCluster, err := filepath.Rel(t.DataDir(t.W), log)
 		t.Must(err)
-		inCluster, _, _ = strings.Cut(inCluster, "/")  // the witness keeps a directory for each of its clusters
-		t.refusesWithout(log, "must be enrolled anew") // released
+		inCluster, _, _ = strings.Cut(inCluster, "/") // the witness keeps a directory for each of its clusters
+		t.refusesWithout(log, "must be re-enrolled")
 		t.refusesWithout(filepath.Join(t.DataDir(t.W), inCluster), "joined no cluster")
 		t.blankWitness()
 		t.Start(t.W)

@@ -15,6 +15,7 @@ import (
 	"kineshim/integration/harness/cluster"
 	"kineshim/internal/health"
 	"kineshim/proto"
+	"kineshim/status/checks"
 )
 
 // restartRows are those in which a server returns from a power cut with less than it had.
@@ -165,7 +166,9 @@ func recoversLostWrites(t *Trial) {
 	holds("conflict=lost created=lost updated=lost")
 	t.refused(t.B, "yes", "lost-writes", "discard")
 	t.Must(t.shimctl(t.B, "discard", []string{"lost-writes", "discard"}))
-	t.untilTrue("the warning clears", serveWithin, func() bool { return len(t.status(t.A).GetWarnings()) == 0 })
+	t.untilTrue("the warning clears", serveWithin, func() bool {
+		return len(checks.Report(t.status(t.A)).Warnings()) == 0
+	})
 }
 
 func pairs(kvs []*pb.KeyValue, prefix string) string {

@@ -3,7 +3,7 @@ package sim
 import (
 	"time"
 
-	"kineshim/status/checks"
+	"kineshim/status/checks/checkstest"
 )
 
 // recoveryScenarios have one failure each, from which the cluster must recover by itself.
@@ -286,7 +286,7 @@ var recoveryScenarios = []scenario{
 		w.primaryLosesWrites()
 		on(w.b)
 		w.a.rearms()
-		w.require(len(checks.Report(w.b.status()).Warnings()) > 0, "the operator isn't warned")
+		w.require(len(checkstest.Report(w.b.status()).Warnings()) > 0, "the operator isn't warned")
 	}},
 	{"a late standby that doesn't start keeps the writes that the primary lost", func(w *world) {
 		w.primaryLosesWrites()

@@ -49,8 +49,7 @@ const (
 	BackupOneServer     Code = "backup_one_server"
 	BackupDiverged      Code = "backup_diverged"
 
-	CheckUnknown   Code = "check_unknown"
-	ReleaseWarning Code = "older_release_warning"
+	CheckUnknown Code = "check_unknown"
 )
 
 // Scope says which subjects a check has.
@@ -249,9 +248,6 @@ var upkeepChecks = []Check{
 	{Code: CheckUnknown, Scope: Cluster, Impact: Attention, Alarm: "health",
 		Meaning: "A check has had no result for a long time, so a problem may go unnoticed.",
 		Remedy:  "Look up the code that is named, and read the log of that member."},
-	{Code: ReleaseWarning, Scope: Occasional, Impact: Attention,
-		Meaning: "The server runs a release before 0.4.0, whose warnings have no codes.",
-		Remedy:  "The warning includes its remedy."},
 
 	{Code: DataRepaired, Scope: EachServer, Impact: Notice,
 		Meaning: "Damaged data was replaced, or a finding was withdrawn, within the last week.",

@@ -22,7 +22,7 @@ const (
 type Member struct {
 	Name            string
 	Server, Primary bool
-	// Answered means that it has recently sent Report, Age ago. That of an older release lacks conditions.
+	// Answered means that it has recently sent Report, Age ago.
 	Answered bool
 	Report   Report
 	Age      time.Duration

@@ -11,16 +11,6 @@ import (
 	"kineshim/testkit/testenv"
 )
 
-func TestName_NumbersOnlyTheReleases(t *testing.T) {
-	for reported, want := range map[string]string{
-		"0c863f4": "0.1.0", "5280d9ed": "0.2.0", "5280d9e-dirty": "5280d9e-dirty", "": "", "0": "0", "0.3.0": "0.3.0",
-	} {
-		if got := Name(reported); got != want {
-			t.Errorf("%q: got %q, want %q", reported, got, want)
-		}
-	}
-}
-
 func TestFromBuild_HasTheFormatOfTheScript(t *testing.T) {
 	checkout := func(modified string) []debug.BuildSetting {
 		return []debug.BuildSetting{{Key: "vcs.revision", Value: "0123abcdef0123abcdef"},

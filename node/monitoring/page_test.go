@@ -9,7 +9,7 @@ import (
 	"kineshim/internal/health"
 	"kineshim/kineshim/native"
 	pb "kineshim/proto"
-	"kineshim/status/checks"
+	"kineshim/status/checks/checkstest"
 	"kineshim/status/statuspage"
 	"kineshim/status/statustext"
 )
@@ -26,7 +26,7 @@ func TestClusterView_HidesStaleState(t *testing.T) {
 		},
 	}
 	c := clusterView(st)
-	c.Show(checks.Report(st), statustext.Facts(st, nil, health.Applications{}))
+	c.Show(checkstest.Report(st), statustext.Facts(st, nil, health.Applications{}))
 	if a := c.Machines[0]; a.State != statuspage.Bad || a.Role != "no contact" || len(a.Facts) != 1 {
 		t.Errorf("%+v", a)
 	}

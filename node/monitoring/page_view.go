@@ -112,7 +112,7 @@ func machineView(st *pb.StatusResponse, m *pb.NodeStatus) statuspage.Machine {
 	out := statuspage.Machine{Name: m.Name, Witness: m.Role == pb.WitnessRole, Role: m.State.GetRole(), Health: m.Health}
 	if out.Witness {
 		out.Role = "witness"
-		out.Add("version", version.Name(m.Version))
+		out.Add("version", m.Version)
 		return out
 	}
 	s := m.State
@@ -135,7 +135,7 @@ func machineView(st *pb.StatusResponse, m *pb.NodeStatus) statuspage.Machine {
 	if s.PostgresMajor != 0 {
 		out.Add("PostgreSQL", fmt.Sprint(s.PostgresMajor))
 	}
-	out.Add("version", version.Name(m.Version))
+	out.Add("version", m.Version)
 	out.Add("disk", diskSpace(s.DiskFreeBytes, s.DiskTotalBytes))
 	out.Add("disk problem", s.DiskTrouble)
 	out.Add("data", checks.Verification(s.Integrity))

@@ -7,7 +7,6 @@ import (
 	"syscall"
 	"time"
 
-	"kineshim/internal/health"
 	"kineshim/internal/record"
 )
 
@@ -35,7 +34,7 @@ func (b Breach) Remedy(m record.Member) string {
 	if b == Duplicated {
 		return "stop one of the two; if the refused one is the one to keep, re-enroll it: " + command
 	}
-	return health.PhraseEnrolAnew + command
+	return "it must be re-enrolled: " + command
 }
 
 // damageErrnos are how file systems report a lost or corrupt file.

@@ -72,7 +72,7 @@ func (s *Server) Work(ctx context.Context, deadline time.Time) (w restarts.Work,
 		return w, err
 	}
 
-	switch installed := version.Name(version.Version); {
+	switch {
 	case needsReboot && w.Withheld == "":
 		w.Action, w.Why = restarts.Reboot, RebootRequiredFile+" exists"
 	case renewals.RestartK3s:
@@ -81,8 +81,8 @@ func (s *Server) Work(ctx context.Context, deadline time.Time) (w restarts.Work,
 		w.Action, w.Why = restarts.K3s, "k3s must load the etcd endpoint's renewed CA"
 	case restart.Fails() && !clientsNeedRestart:
 		w.Action, w.Why = restarts.Kineshim, "PostgreSQL needs a restart"
-	case installed != version.Name(s.Status.GetVersion()):
-		w.Action, w.Why = restarts.Kineshim, "kineshim "+installed+" was installed"
+	case version.Version != s.Status.GetVersion():
+		w.Action, w.Why = restarts.Kineshim, "kineshim "+version.Version+" was installed"
 	}
 	return w, nil
 }

@@ -15,7 +15,7 @@ const maxAnnouncements = 120
 type announcement struct {
 	Kind   Kind   `json:"kind"`
 	Sender string `json:"sender"`
-	// Channel is a target.id; "" from a release that has no journal.
+	// Channel is a target.id; "" if it was stored for a release that had no journal.
 	Channel string `json:"channel,omitempty"`
 	// At increases with each alarm, even if the sender's clock doesn't.
 	At time.Time `json:"at"`
@@ -70,13 +70,4 @@ func (all announcements) merge(more ...announcement) announcements {
 	}
 	slices.SortStableFunc(all, func(a, b announcement) int { return a.At.Compare(b.At) })
 	return all[max(0, len(all)-maxAnnouncements):]
-}
-
-// releasedAnnouncements returns those of a member that has no journal.
-func (o Other) releasedAnnouncements() (all announcements) {
-	for _, s := range o.Answer.Reported {
-		all = append(all, announcement{Kind: s.Kind, Sender: o.Name, At: s.From, From: s.From, Closed: !s.Until.IsZero(),
-			Headline: "the " + string(s.Kind) + " alarm that " + o.Name + " sent."})
-	}
-	return all
 }

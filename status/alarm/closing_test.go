@@ -78,7 +78,6 @@ func TestClosing_SenderIsGone(t *testing.T) {
 	}{
 		{"same channel", func(*simulated) {}, nil},
 		{"own channel", func(a *simulated) { a.targets[0].id = "other" }, []string{"a backup well"}},
-		{"older release", func(a *simulated) { a.released = true }, []string{"a backup well"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := newWorld(t, "abw")

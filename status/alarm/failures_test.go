@@ -149,7 +149,7 @@ func TestNotifier_SuccessfulTestClearsFailure(t *testing.T) {
 }
 
 func TestAnswer_ManyFailuresFit(t *testing.T) {
-	for _, cluster := range []*health.Brief{nil, {Headline: "a serves."}} {
+	for _, cluster := range []*ClusterState{nil, {Serving: true}} {
 		a := Answer{Cluster: cluster, Able: true}
 		for range 22 {
 			a.Failures = append(a.Failures, Failure{Since: anyTime, Error: strings.Repeat("x", maxFailureText)})

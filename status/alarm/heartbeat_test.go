@@ -15,6 +15,7 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthtest"
 )
 
 func TestHeartbeat_Schedule(t *testing.T) {
@@ -43,17 +44,19 @@ func TestHeartbeat_Schedule(t *testing.T) {
 
 func TestHeartbeat_Try(t *testing.T) {
 	const uri = "/api/push/sesame?status=up&msg=OK&ping="
+	serving := healthtest.Datastore(true, true)
+	stalled := append(health.Report{health.Fail(health.WritesStalled, "", "Writes hang.")}, serving...)
 	for _, c := range []struct {
-		cluster    *health.Brief
+		cluster    health.Report
 		status     int
 		body, want string
 	}{
-		{&health.Brief{Serving: true}, 200, `{"ok":true}`, "<nil>"},
-		{&health.Brief{Serving: true}, 200, "OK (rate limited)", "<nil>"}, // other members' pings have arrived
-		{&health.Brief{Serving: true}, 200, "OK (not found)", "no check with this URL"},
-		{&health.Brief{Serving: true}, 404, "no monitor sesame", "404 Not Found: no monitor ***"},
-		{&health.Brief{Serving: true, Stalled: true}, 0, "", "unavailable"},
-		{&health.Brief{}, 0, "", "unavailable"},
+		{serving, 200, `{"ok":true}`, "<nil>"},
+		{serving, 200, "OK (rate limited)", "<nil>"}, // other members' pings have arrived
+		{serving, 200, "OK (not found)", "no check with this URL"},
+		{serving, 404, "no monitor sesame", "404 Not Found: no monitor ***"},
+		{stalled, 0, "", "unavailable"},
+		{healthtest.Datastore(false, false), 0, "", "unavailable"},
 		{nil, 0, "", "unavailable"},
 	} {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -65,7 +68,7 @@ func TestHeartbeat_Try(t *testing.T) {
 			fmt.Fprint(w, c.body)
 		}))
 		settings := config.Alarms{Heartbeat: config.AlarmHeartbeat{URLFile: secretFile(t, s.URL+uri)}}
-		heartbeat := NewHeartbeat(settings, c.cluster.Report().Available, slog.New(slog.DiscardHandler))
+		heartbeat := NewHeartbeat(settings, c.cluster.Available, slog.New(slog.DiscardHandler))
 		notifier := New(Config{Heartbeat: heartbeat})
 		all, err := notifier.Try(t.Context())
 		s.Close()

@@ -169,18 +169,18 @@ func (j *journal) copyFrom(others []Other, fetch func(record.Member) ([]byte, er
 		j.mu.Lock()
 		known := j.merged[o.Name] == o.Answer.Journal
 		j.mu.Unlock()
-		switch {
-		case !o.IsActive():
-		case o.Answer.Journal == "":
-			j.update(func(e *entries) { e.Announced = e.Announced.merge(o.releasedAnnouncements()...) })
-		case !known && fetch != nil:
-			b, err := fetch(o.Member)
-			if err == nil {
-				err = j.merge(o, b, now)
-			}
-			if err != nil {
-				j.log.Debug("can't copy the incidents; retrying", "from", o.Name, "error", err)
-			}
+
+		hasJournal := o.IsActive() && o.Answer.Journal != ""
+		if known || !hasJournal || fetch == nil {
+			continue
+		}
+
+		b, err := fetch(o.Member)
+		if err == nil {
+			err = j.merge(o, b, now)
+		}
+		if err != nil {
+			j.log.Debug("can't copy the incidents; retrying", "from", o.Name, "error", err)
 		}
 	}
 }

@@ -9,40 +9,22 @@ import (
 	"kineshim/internal/health"
 )
 
-// The messages between voters are short, whatever the texts are.
-func TestAnswer_TruncatesLongTexts(t *testing.T) {
-	for _, c := range []struct {
-		name              string
-		headline, why, do string
-		lines             int
-		wantWhy, wantDo   bool
-		wantHeadline      bool
-	}{
-		{"usual texts", "a serves", "w is not reachable", "check w", 1, true, true, true},
-		{"many lines", "a serves", strings.Repeat("why ", 50), strings.Repeat("do ", 50), 20, true, true, true},
-		{"one endless line", strings.Repeat("<ü>", 5000), "", "", 0, false, false, false},
-	} {
-		a := Answer{Able: true, Journal: "0123456789abcdef",
-			Handling: kinds, Cluster: &health.Brief{Serving: true, Headline: c.headline}}
-		for range c.lines {
-			a.Cluster.Why, a.Cluster.Do = append(a.Cluster.Why, c.why), append(a.Cluster.Do, c.do)
+// The messages between voters are short, but an answer must keep all that decides who sends an alarm.
+func TestAnswer_EveryKindFits(t *testing.T) {
+	a := Answer{Able: true, Journal: "0123456789abcdef", Handling: kinds, Cluster: &ClusterState{Serving: true}}
+	for _, k := range kinds {
+		if k.isShared() {
+			a.Reported = append(a.Reported, span{k, anyTime, anyTime, health.ApplicationsDown})
 		}
-		for _, k := range kinds {
-			if k.isShared() {
-				a.Reported = append(a.Reported, span{k, anyTime, anyTime, health.ApplicationsDown})
-			}
-		}
-		var got Answer
-		b := a.encode()
-		if err := json.Unmarshal(b, &got); err != nil || len(b) > maxAnswer {
-			t.Errorf("%s: %d bytes, %v", c.name, len(b), err)
-		}
-		if got.Cluster == nil || !got.Cluster.Serving || len(got.Reported) != len(a.Reported) ||
-			len(a.Cluster.Why) != c.lines ||
-			(len(got.Cluster.Why) > 0) != c.wantWhy || (len(got.Cluster.Do) > 0) != c.wantDo ||
-			(got.Cluster.Headline != "") != c.wantHeadline {
-			t.Errorf("%s: %s", c.name, b)
-		}
+	}
+
+	var got Answer
+	b := a.encode()
+	if err := json.Unmarshal(b, &got); err != nil || len(b) > maxAnswer {
+		t.Fatalf("encode() returns %d bytes, %v; want at most %d", len(b), err, maxAnswer)
+	}
+	if got.Cluster == nil || !got.Cluster.Serving || len(got.Reported) != len(a.Reported) {
+		t.Errorf("encode() = %s; want the cluster's state and %d incidents", b, len(a.Reported))
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthtest"
 	"kineshim/internal/record"
 	"kineshim/testkit/testenv"
 )
@@ -360,7 +361,7 @@ func TestNotifier_SimultaneousChecksDoNotLivelock(t *testing.T) {
 			all[name] = New(Config{
 				Self: record.Member{Name: name, Role: record.Data}, File: filepath.Join(t.TempDir(), name),
 				Log: slog.New(slog.DiscardHandler),
-				See: func() (View, bool) { return View{Record: &rec, Report: (&health.Brief{Serving: true}).Report()}, true },
+				See: func() (View, bool) { return View{Record: &rec, Report: healthtest.Datastore(true, false)}, true },
 				Ask: func() []Other {
 					time.Sleep(5 * time.Millisecond) // to connect
 					answer := all[other].Answer()

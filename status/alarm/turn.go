@@ -6,16 +6,14 @@ import (
 	"slices"
 	"time"
 
-	"kineshim/internal/cli/abridge"
 	"kineshim/internal/health"
 	"kineshim/internal/record"
 )
 
 // Answer is a member's response to another member's alarm query.
 type Answer struct {
-	// Cluster is how a data node sees the cluster, for older releases; nil from a witness, and while it
-	// doesn't know.
-	Cluster *health.Brief `json:"cluster,omitempty"`
+	// Cluster is how a data node sees the cluster; nil from a witness, and while it doesn't know.
+	Cluster *ClusterState `json:"cluster,omitempty"`
 	// Out means that it is no longer a member, for example after a replacement.
 	Out bool `json:"out,omitempty"`
 	// Able means that it has a channel whose last delivery didn't fail.
@@ -24,16 +22,27 @@ type Answer struct {
 	Handling []Kind `json:"handling,omitempty"`
 	// Reported is the last incident of each kind that it has reported.
 	Reported []span `json:"told,omitempty"`
-	// Journal is the digest of its journal; "" from releases that have none.
+	// Journal is the digest of its journal; "" if it sends no alarms.
 	Journal string `json:"journal,omitempty"`
-	// Channels are the kinds of its channels. Empty means none, and nil unknown, as from older releases.
+	// Channels are the kinds of its channels. Empty means none, and nil unknown.
 	Channels []string `json:"channels,omitzero"`
 	// Failures are its failing channels, as many as fit.
 	Failures []Failure `json:"failures,omitempty"`
 }
 
+// ClusterState is the part of a server's report that it sends with each answer.
+type ClusterState struct {
+	Serving bool `json:"serving"`
+	// Armed is only read by 0.7.0, when it gets no report.
+	Armed bool `json:"armed"`
+}
+
 func serverAnswer(self string, r health.Report) Answer {
-	return Answer{Cluster: r.Brief(), Out: r.Get(health.MemberExcluded, self).Fails()}
+	a := Answer{Out: r.Get(health.MemberExcluded, self).Fails()}
+	if r.Get(health.DatastoreUnavailable, "").Status != health.Unknown {
+		a.Cluster = &ClusterState{Serving: r.Serving(), Armed: r.Armed()}
+	}
+	return a
 }
 
 // AnswerWithoutNotifier returns the encoded answer of a server that sends no alarms, so that no other
@@ -54,7 +63,7 @@ type span struct {
 // Other is another member of the cluster, with its answer.
 type Other struct {
 	record.Member
-	// Answered means that the member is reachable. An older version's Answer is empty.
+	// Answered means that the member is reachable.
 	Answered bool
 	Answer   Answer
 }
@@ -67,7 +76,7 @@ func isCutOff(others []Other) bool {
 	return len(others) > 0 && !slices.ContainsFunc(others, Other.IsActive)
 }
 
-// NewOther returns a member with its encoded answer, which is empty from older versions.
+// NewOther returns a member with its encoded answer.
 func NewOther(m record.Member, answered bool, answer []byte) Other {
 	o := Other{Member: m, Answered: answered}
 	if json.Unmarshal(answer, &o.Answer) != nil {
@@ -93,28 +102,12 @@ func (a Answer) encode() []byte {
 		if err != nil || len(b) <= maxAnswer {
 			return b
 		}
-		var c health.Brief
-		if a.Cluster != nil {
-			c = *a.Cluster
-			a.Cluster = &c
-		}
+
 		switch {
 		case a.Channels != nil:
 			a.Channels = nil
-		case len(a.Failures) > 1:
-			a.Failures = a.Failures[:len(a.Failures)-1]
-		case len(c.Why) > 2: // the second line counts the rest
-			c.Why = abridge.List(c.Why, len(c.Why)-1)
-		case len(c.Do) > 2:
-			c.Do = abridge.List(c.Do, len(c.Do)-1)
-		case len(c.Why) > 1:
-			c.Why = c.Why[:1]
-		case len(c.Do) > 1:
-			c.Do = c.Do[:1]
 		case len(a.Failures) > 0:
-			a.Failures = nil
-		case c.Headline != "":
-			c.Headline, c.Why, c.Do = "", nil, nil
+			a.Failures = a.Failures[:len(a.Failures)-1]
 		default:
 			return nil
 		}

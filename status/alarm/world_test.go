@@ -53,8 +53,6 @@ type simulated struct {
 	// reported is its report at reportedAt.
 	reported   health.Report
 	reportedAt time.Time
-	// released makes its answers those of a release without a journal.
-	released bool
 }
 
 var anyTime = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
@@ -114,11 +112,7 @@ func (s *simulated) ask() (all []Other) {
 			if s.reaches(o) {
 				answer = o.Answer()
 			}
-			other := NewOther(o.self, s.reaches(o) && !o.silent, answer)
-			if o.released {
-				other.Answer.Journal = ""
-			}
-			all = append(all, other)
+			all = append(all, NewOther(o.self, s.reaches(o) && !o.silent, answer))
 		}
 	}
 	return all

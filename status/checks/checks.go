@@ -1,5 +1,5 @@
 // Package checks derives health conditions from a server's status, its keys' memory and its certificates.
-// It does no I/O. A server uses it for its own report, and shimctl for that of an older release.
+// It does no I/O.
 package checks
 
 import (

@@ -51,12 +51,18 @@ func TestDatastore_FindsEachProblem(t *testing.T) {
 			server("a", "primary"), server("b", "standby"), {Name: "w", Role: pb.WitnessRole, Reachable: true},
 		}}
 		c.change(st, st.Nodes[1].State)
-		r := Report(st)
+		r := collect(st)
 		text := strings.Join(slices.Concat([]string{r.Headline()}, r.Why(), r.Warnings(), r.Do()), "\n")
 		if got := strings.Join(r.Problems().Keys(), ", "); got != c.want || !strings.Contains(text, c.says) {
 			t.Errorf("%s: %q, want %q and %q:\n%s", name, got, c.want, c.says, text)
 		}
 	}
+}
+
+// collect returns the report of the server that has the status.
+func collect(st *pb.StatusResponse) health.Report {
+	now := time.Now()
+	return (&health.Collector{Self: st.GetNode()}).Collect(now, Datastore(st, now), Members(st))
 }
 
 func TestPostgres_StuckStartNamesItsStep(t *testing.T) {

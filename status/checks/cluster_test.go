@@ -9,7 +9,7 @@ import (
 
 func TestOwnExclusion_RefersOnlyToAServerThatIsAMember(t *testing.T) {
 	for otherVoid, refers := range map[string]bool{"": true, "restored": false} {
-		r := Report(&pb.StatusResponse{Node: "a", Nodes: []*pb.NodeStatus{
+		r := collect(&pb.StatusResponse{Node: "a", Nodes: []*pb.NodeStatus{
 			{Name: "a", Role: "data", Self: true, Reachable: true, State: &pb.NodeState{Void: "restored"}},
 			{Name: "b", Role: "data", Reachable: true, State: &pb.NodeState{Void: otherVoid}},
 		}})

@@ -84,7 +84,7 @@ func TestAdvice_Damage(t *testing.T) {
 		b := &pb.NodeStatus{Name: "b", Reachable: true, State: &pb.NodeState{Role: "standby", DataComplete: true}}
 		st := &pb.StatusResponse{Primary: "a", Leader: "a", Nodes: []*pb.NodeStatus{a, b}}
 		c.change(st, a, b)
-		got := strings.Join(Report(st).Do(), "\n")
+		got := strings.Join(collect(st).Do(), "\n")
 		for _, want := range c.want {
 			if !strings.Contains(got, want) {
 				t.Errorf("%s: no %q in:\n%s", name, want, got)
@@ -95,7 +95,7 @@ func TestAdvice_Damage(t *testing.T) {
 				t.Errorf("%s: %q in:\n%s", name, unwanted, got)
 			}
 		}
-		if n := len(Report(st).Get(health.DataDamaged, "a").Remedy); n > 4 {
+		if n := len(collect(st).Get(health.DataDamaged, "a").Remedy); n > 4 {
 			t.Errorf("%s: an alarm can't hold %d entries", name, n)
 		}
 	}

@@ -93,7 +93,7 @@ func (v view) postgres(n *pb.NodeStatus) health.Condition {
 	if failure := rejoinFailure(n); role == "standby" && failure != "" && name != v.GetPrimary() && !v.isArmed() {
 		return health.Fail(health.PostgresNotReady, name, "PostgreSQL on %s can't rejoin yet.", name).
 			Because(name+": "+failure).
-			Wait(health.PhraseWait+name+" retries automatically", fixRejoin(name, failure), "")
+			Wait("wait: "+name+" retries automatically", fixRejoin(name, failure), "")
 	}
 	if role == "primary" || role == "standby" || v.isArmed() {
 		return health.Pass(health.PostgresNotReady, name)
@@ -118,7 +118,7 @@ func (v view) postgres(n *pb.NodeStatus) health.Condition {
 	if role != "absent" && role != "broken" { // those wait for a primary, not for the disk
 		stuck += ", and check its disks and mounts (dmesg)"
 	}
-	return c.Wait(health.PhraseWait+wait, stuck, fmt.Sprint(role, p.GetStep(), p.GetDoneBytes()))
+	return c.Wait("wait: "+wait, stuck, fmt.Sprint(role, p.GetStep(), p.GetDoneBytes()))
 }
 
 // rejoinFailure returns the error that keeps a standby from starting, streaming or being repaired;

@@ -18,7 +18,7 @@ func (v view) awaitTransaction(c health.Condition, standby *pb.NodeStatus) healt
 		return c.Do(needsPrimary(primary, name))
 	}
 
-	return c.Wait(health.PhraseWait+name+" rejoins once a long transaction has ended on "+primary,
+	return c.Wait("wait: "+name+" rejoins once a long transaction has ended on "+primary,
 		fmt.Sprintf("let the application finish its long transaction on %s, or restart that application. "+
 			"If there is none, read kineshim's log on %s (journalctl -u kineshim)", primary, name), "")
 }

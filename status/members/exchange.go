@@ -1,7 +1,6 @@
 package members
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/json"
@@ -14,7 +13,7 @@ import (
 )
 
 const (
-	// noDigest is what a caller sends while it has no report. Releases up to 0.5.0 send nothing.
+	// noDigest is what a caller sends while it has no report.
 	noDigest = "none"
 	// maxDigestBytes keeps another member's digest from overflowing the next request.
 	maxDigestBytes = 64
@@ -33,10 +32,6 @@ type reportAnswer struct {
 
 // EncodeReport returns the report of the member self, for a caller that has the one with the digest known.
 func EncodeReport(r health.Report, self, known string) []byte {
-	if known == "" {
-		return r.Encode(self)
-	}
-
 	var answer reportAnswer
 	for _, c := range r {
 		if c.Observer == self {
@@ -82,11 +77,6 @@ func (k knownReport) query() string {
 
 // decode returns the report that the answer to k's query stands for, and what is known after it.
 func (k knownReport) decode(b []byte) (health.Report, knownReport, error) {
-	if bytes.HasPrefix(b, []byte("[")) { // releases up to 0.5.0 ignore the query
-		r, err := health.Decode(b)
-		return r, knownReport{}, err
-	}
-
 	var answer reportAnswer
 	if err := json.Unmarshal(b, &answer); err != nil {
 		return nil, knownReport{}, err

@@ -72,11 +72,8 @@ func TestExchange_CallerHasWhatAFullReportWouldSay(t *testing.T) {
 			full := report.Encode("node1")
 
 			answer := EncodeReport(report, "node1", known.query())
-			switch rnd.IntN(10) {
-			case 0: // the answer is lost
+			if rnd.IntN(10) == 0 { // the answer is lost
 				continue
-			case 1: // the owner was rolled back
-				answer = full
 			}
 			if len(answer) < len(full)/10 {
 				unchanged++
@@ -109,15 +106,6 @@ func TestExchange_TimeAloneChangesNothing(t *testing.T) {
 	owner.otherAge = time.Hour
 	if answer := EncodeReport(owner.reportAfter(pollEvery), "node1", known.query()); len(answer) > 100 {
 		t.Errorf("the answer has %d bytes; want at most 100", len(answer))
-	}
-}
-
-func TestExchange_OlderCallerGetsTheFullReport(t *testing.T) {
-	owner := newReportOwner()
-	owner.reportAfter(0)
-	report := owner.reportAfter(time.Minute)
-	if got, want := EncodeReport(report, "node1", ""), report.Encode("node1"); string(got) != string(want) {
-		t.Errorf("EncodeReport() = %s; want %s", got, want)
 	}
 }
 

@@ -81,16 +81,13 @@ func (h *Health) ask(known map[string]knownReport) {
 	var others []alarm.Other
 	reports, began := map[string]health.Report{}, time.Now()
 	for _, a := range h.list.voter.Load().SideChannel().AskAlarms(query) {
-		o := alarm.NewOther(a.Member, a.Answered, a.Answer)
-		if a.Report == nil {
-			reports[a.Name] = o.Answer.Cluster.Report()
-		} else if r, next, err := known[a.Name].decode(a.Report); err == nil {
-			reports[a.Name], known[a.Name] = r, next
-		} else {
-			delete(known, a.Name)
-			o.Answered = false // so that its conditions are unknown, rather than unsupported
+		other := alarm.NewOther(a.Member, a.Answered, a.Answer)
+		if a.Report != nil {
+			var err error
+			reports[a.Name], known[a.Name], err = known[a.Name].decode(a.Report)
+			other.Answered = err == nil // otherwise its conditions are unknown, rather than unsupported
 		}
-		others = append(others, o)
+		others = append(others, other)
 	}
 
 	h.mu.Lock()
@@ -140,9 +137,8 @@ func (h *Health) Report(own []health.Condition, failures []alarm.Failure) health
 	var all []health.Member
 	for _, m := range h.list.All() {
 		one := health.Member{Name: m.Name, Server: m.Role == record.Data, Primary: m.Name == primary}
-		if i := slices.IndexFunc(others, func(o alarm.Other) bool { return o.Name == m.Name && o.Answered }); i >= 0 {
+		if slices.ContainsFunc(others, func(o alarm.Other) bool { return o.Name == m.Name && o.Answered }) {
 			one.Answered, one.Report, one.Age = true, reports[m.Name], age
-			own = append(own, alarm.Delivery(m, others[i].Failures())) // older releases report these too
 		}
 		all = append(all, one)
 	}

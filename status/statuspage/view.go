@@ -45,18 +45,13 @@ type Cluster struct {
 	Site     string `json:"site,omitempty"`
 	State    State  `json:"state"`
 	Headline string `json:"headline"`
-	// Overview is all that the page shows in color; nil from an older release.
-	Overview *overview.Overview `json:"overview"`
+	// Overview is all that the page shows in color.
+	Overview overview.Overview `json:"overview"`
 	// Since is when the cluster entered the headline's state, in Unix milliseconds; 0: not known.
 	Since int64 `json:"since,omitempty"`
 	// Busy is the operation in progress; "": there is none.
 	Busy string `json:"busy,omitempty"`
-	// Why are the reasons if something is wrong, and Do is what an operator can do.
-	Why []string `json:"why"`
-	Do  []string `json:"do"`
-	// Codes name the failing checks. Conditions has all of them, without their ages, which would change
-	// the view all the time.
-	Codes      []string      `json:"codes"`
+	// Conditions has all checks, without their ages, which would change the view all the time.
 	Conditions health.Report `json:"conditions"`
 	// Explanations are only sent to an open page. They cover each code that fails or has no result.
 	Explanations []Explanation `json:"explanations,omitempty"`
@@ -77,21 +72,15 @@ type Cluster struct {
 
 // Show sets all states and texts from a report. Machines must be set before.
 func (c *Cluster) Show(r health.Report, f overview.Facts) {
-	c.Headline, c.Why, c.Do = r.Headline(), slices.Concat(r.Why(), r.Warnings()), r.Do()
-	c.Codes, c.Conditions = slices.Concat(r.Problems().Keys(), r.Notices().Keys()), slices.Clone(r)
+	c.Headline, c.Conditions = r.Headline(), slices.Clone(r)
 	for i := range c.Conditions {
 		c.Conditions[i].Age = 0
 	}
-	for _, notice := range r.Notices() {
-		c.Why, c.Do = slices.Concat(c.Why, []string{notice.Summary}, notice.Details), append(c.Do, notice.Remedy...)
-	}
+
 	o := overview.New(r, f)
-	c.Overview = &o
+	c.Overview = o
 	c.State = o.State
 	c.IfLost = o.IfLost
-	if o.State == Unknown {
-		c.Why = append(c.Why, r.Doubts()...)
-	}
 	c.Since = cmp.Or(since(o, f.Now), c.Since)
 	for _, row := range o.Machines {
 		if i := slices.IndexFunc(c.Machines, func(m Machine) bool { return m.Name == row.Name }); i >= 0 {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	pb "kineshim/proto"
-	"kineshim/status/checks"
+	"kineshim/status/checks/checkstest"
 	"kineshim/status/statustext"
 )
 
@@ -42,7 +42,7 @@ func TestOverview_HeadlineNamesAddressWithoutHolder(t *testing.T) {
 			st := armedStatus()
 			st.Armed, st.Nodes[0].State.Vips = armed, c.onPrimary
 
-			report := checks.Report(st)
+			report := checkstest.Report(st)
 			for _, headline := range []string{report.Headline(), statustext.Overview(st, report).Headline} {
 				if strings.Count(strings.ToLower(headline), "the virtual address ") != c.named {
 					t.Errorf("%s: the headline is %q, want the address %d times", name, headline, c.named)
@@ -66,7 +66,7 @@ func TestOverview_StandbyWithoutAddressStillTakesOver(t *testing.T) {
 		st.Armed, st.NotArmed = false, c.notArmed
 		st.Nodes[1].State.TakeoverProblems = []*pb.TakeoverProblem{{Need: c.need, Why: "a problem"}}
 
-		report := checks.Report(st)
+		report := checkstest.Report(st)
 		for _, text := range []string{report.Headline(), statustext.Overview(st, report).IfLost[0].Text} {
 			if strings.Contains(text, "b takes over") != c.takesOver {
 				t.Errorf("%s: %q, want a takeover: %v", name, text, c.takesOver)

@@ -42,7 +42,10 @@ func Situation(r *record.Record, s raftwitness.Status, self string) statuspage.S
 // both are out of reach, that is only a guess.
 func Inferred(r *record.Record, s raftwitness.Status, self string, servers []alarm.Other,
 	reports map[string]health.Report) (all []health.Condition) {
-	if slices.ContainsFunc(servers, func(o alarm.Other) bool { return reports[o.Name].Brief() != nil }) {
+	knowsState := func(o alarm.Other) bool {
+		return reports[o.Name].Get(health.DatastoreUnavailable, "").Status != health.Unknown
+	}
+	if slices.ContainsFunc(servers, knowsState) {
 		return nil
 	}
 	if !r.Initialized() {

@@ -205,7 +205,8 @@ func (s *Site) startServer(id member.Identity) error {
 		return err
 	}
 	report := healthyReport(id.Name)
-	answer, err := json.Marshal(alarm.Answer{Cluster: report.Brief(), Channels: []string{}})
+	state := &alarm.ClusterState{Serving: true, Armed: true}
+	answer, err := json.Marshal(alarm.Answer{Cluster: state, Channels: []string{}})
 	if err != nil {
 		return err
 	}

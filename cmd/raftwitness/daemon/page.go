@@ -137,7 +137,7 @@ func machines(r *record.Record, s raftwitness.Status, sit statuspage.Situation) 
 		default:
 			m.Role, m.Health = "can't take over", "it may lack the latest writes"
 		}
-		m.Add("version", version.Name(s.Programs[member.Name].Version))
+		m.Add("version", s.Programs[member.Name].Version)
 		all = append(all, m)
 	}
 	return all

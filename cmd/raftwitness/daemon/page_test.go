@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthtest"
 	"kineshim/internal/record"
 	"kineshim/raftwitness"
 	"kineshim/status/alarm"
@@ -36,7 +37,7 @@ func seen(r *record.Record, s raftwitness.Status, a, b health.Report) statuspage
 	return c
 }
 
-// mute is the report of version 0.1.0.
+// mute is the report of a server that answers, but knows nothing yet.
 var mute = health.Report{}
 
 func TestSeen_TrustsTheServers(t *testing.T) {
@@ -44,16 +45,16 @@ func TestSeen_TrustsTheServers(t *testing.T) {
 		{Name: "a", Role: record.Data}, {Name: "b", Role: record.Data}, {Name: "w", Role: record.Witness},
 	}}
 	s := raftwitness.Status{LeaderName: "a"}
-	unarmed := (&health.Brief{Serving: true, Headline: "NOT ARMED", Why: []string{"b can't reach w"}}).Report()
+	unarmed := healthtest.Datastore(true, false)
 	if c := seen(paired, s, unarmed, unarmed); c.State != statuspage.Warn || c.Conditions.Armed() ||
-		c.Why[0] != "b can't reach w" || c.IfLost[0].State != statuspage.Bad {
+		c.Conditions.Why()[0] != healthtest.Detail || c.IfLost[0].State != statuspage.Bad {
 		t.Errorf("%+v", c)
 	}
-	if c := seen(paired, s, unarmed, (&health.Brief{}).Report()); !c.Conditions.Serving() {
+	if c := seen(paired, s, unarmed, healthtest.Datastore(false, false)); !c.Conditions.Serving() {
 		t.Errorf("a standby that is cut off from the primary wins: %s", c.Headline)
 	}
 	if c := seen(paired, s, mute, mute); !c.Conditions.Armed() || !strings.Contains(c.Headline, "unconfirmed") {
-		t.Errorf("with old servers: %s", c.Headline)
+		t.Errorf("without reports: %s", c.Headline)
 	}
 }
 
@@ -87,8 +88,9 @@ func TestSeen_ShowsPrimary(t *testing.T) {
 		}
 		got := seen(c.record, raftwitness.Status{LeaderName: c.leader, LeaderHeard: c.heard}, reports["a"], reports["b"])
 		if got.State != c.state || !strings.HasPrefix(got.Headline, c.headline) ||
-			!strings.Contains(strings.Join(got.Do, "; "), c.do) || got.Machines[1].Role != c.b {
-			t.Errorf("%s: %s, %q, %q, b %q", name, got.State, got.Headline, got.Do, got.Machines[1].Role)
+			!strings.Contains(strings.Join(got.Conditions.Do(), "; "), c.do) || got.Machines[1].Role != c.b {
+			t.Errorf("%s: %s, %q, %q, b %q", name, got.State, got.Headline, got.Conditions.Do(),
+				got.Machines[1].Role)
 		}
 	}
 }
@@ -101,21 +103,22 @@ func TestSeen_RemoteWitnessClaimsNoOutage(t *testing.T) {
 	silent := raftwitness.Status{LeaderName: "a", LeaderHeard: time.Minute}
 
 	c := seen(r, silent, nil, nil)
+	codes := c.Conditions.Problems().Keys()
 	wantCodes := []string{"datastore_unavailable", "member_unreachable (a)", "member_unreachable (b)"}
-	if c.State != statuspage.Bad || c.Conditions.Serving() || !slices.Equal(c.Codes, wantCodes) {
-		t.Errorf("state %s, codes %q; want those of a witness on site", c.State, c.Codes)
+	if c.State != statuspage.Bad || c.Conditions.Serving() || !slices.Equal(codes, wantCodes) {
+		t.Errorf("state %s, codes %q; want those of a witness on site", c.State, codes)
 	}
 	if len(c.Overview.Causes) != 1 || !strings.Contains(c.Overview.Causes[0].Do[0], "uplink") {
 		t.Errorf("causes = %+v; want one, which begins with the uplink", c.Overview.Causes)
 	}
 
-	shown := fmt.Sprint(c.Headline, c.Why, c.Do, c.Machines, *c.Overview)
+	shown := fmt.Sprint(c.Headline, c.Conditions.Why(), c.Conditions.Do(), c.Machines, c.Overview)
 	outageWords := regexp.MustCompile(`(?i)datastore (is )?unavailable|without the datastore|failed|not serving`)
 	if claim := outageWords.FindString(shown); claim != "" {
 		t.Errorf("the page says %q: %s", claim, shown)
 	}
 
-	outage := (&health.Brief{Headline: "DATASTORE UNAVAILABLE"}).Report()
+	outage := healthtest.Datastore(false, false)
 	if c := seen(r, silent, nil, outage); !strings.HasPrefix(c.Overview.Headline, "DATASTORE UNAVAILABLE") {
 		t.Errorf("headline = %q, although b reports an outage", c.Overview.Headline)
 	}
@@ -135,9 +138,10 @@ func TestSeen_ShowsProbes(t *testing.T) {
 	} {
 		s := raftwitness.Status{LeaderName: "a", Probes: map[string]probe{"w": c.own, "b": c.standby}}
 		got := seen(paired, s, mute, mute)
+		why := got.Conditions.Why()
 		if got.State != c.state || got.Links[2].State != c.link ||
-			len(got.Why) != 1 || !strings.HasSuffix(got.Why[0], "cause") {
-			t.Errorf("%s: %s, link %s, %q", name, got.State, got.Links[2].State, got.Why)
+			len(why) != 1 || !strings.HasSuffix(why[0], "cause") {
+			t.Errorf("%s: %s, link %s, %q", name, got.State, got.Links[2].State, why)
 		}
 	}
 }

@@ -9,7 +9,6 @@ import (
 
 	"kineshim/cmd/shimctl/internal/render"
 	"kineshim/internal/bytesize"
-	"kineshim/internal/health"
 	"kineshim/internal/record"
 	"kineshim/proto"
 	"kineshim/status/checks"
@@ -24,9 +23,6 @@ func renderStatus(st *proto.StatusResponse, columns int, wide bool) string {
 	t := &terminal.Text{Columns: columns}
 	report := checks.Report(st)
 	o := statustext.Overview(st, report)
-	if o.Running.State == overview.Unused && !canListApplications(st) {
-		o.Running.Text = "not listed by this server's older kineshim"
-	}
 	if columns > 0 && !wide {
 		foldDetails(o.Causes)
 	}
@@ -73,14 +69,6 @@ func foldDetails(causes []overview.Cause) {
 	}
 }
 
-// canListApplications recognizes 0.5.0 and later by one of their checks. Older releases send no
-// applications, even if they move pods.
-func canListApplications(st *proto.StatusResponse) bool {
-	return slices.ContainsFunc(st.GetConditions(), func(c *proto.Condition) bool {
-		return c.GetCode() == string(health.NodeUnschedulable) && c.GetObserver() == st.GetNode()
-	})
-}
-
 // recordLine summarizes the cluster record.
 func recordLine(st *proto.StatusResponse) string {
 	parts := []string{"cluster " + render.OrDash(st.GetClusterId())}
@@ -106,7 +94,7 @@ func recordLine(st *proto.StatusResponse) string {
 	return strings.Join(append(parts, "seen by "+render.OrDash(st.GetNode())), ", ")
 }
 
-// BackupLine summarizes the backup. Its problems are among the warnings.
+// BackupLine summarizes the backup. Its problems are among the conditions.
 func BackupLine(b *proto.BackupStatus) string {
 	stored := "all changes are stored"
 	if len(b.GetDumps()) > 0 || b.GetDatabases() != "" {

@@ -9,6 +9,7 @@ import (
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthtest"
 	"kineshim/proto"
+	"kineshim/status/checks/checkstest"
 )
 
 // TestRenderStatus_Golden compares what an operator reads in each situation with testdata/*.txt.
@@ -66,15 +67,17 @@ func TestRenderStatus_Golden(t *testing.T) {
 			st.Mode, st.InSync, st.Armed, st.NotArmed = "solo", []string{"a"}, false, []string{"the witness w is not reachable"}
 			st.Nodes[1].InSync = false
 			w := st.Nodes[2]
+			w.Exclusion = string(health.NotJoined)
 			w.Reachable, w.HeardMs, w.Health = false, -1,
 				"re-enrolled as w-7bd340ab, it has not joined yet. If certificates were renewed since, "+
-					health.PhraseEnrolAnew+"on the primary's machine, run shimctl witness replace"
+					"it must be re-enrolled: on the primary's machine, run shimctl witness replace"
 		}),
 		"standby-wiped": Variant(Paired, func(st *proto.StatusResponse) {
 			st.Mode, st.InSync, st.Armed, st.NotArmed = "solo", []string{"a"}, false, []string{"the standby b is not reachable"}
 			b := st.Nodes[1]
+			b.Exclusion = string(health.Refused)
 			b.Reachable, b.HeardMs, b.InSync, b.Health = false, 65_000, false,
-				"b has lost its log; "+health.PhraseEnrolAnew+"on the primary's machine, run shimctl node replace b"
+				"b has lost its log; it must be re-enrolled: on the primary's machine, run shimctl node replace b"
 		}),
 		"standby-failed": Variant(Cloning, func(st *proto.StatusResponse) {
 			const why = "could not write to pg_wal: no space left on device"
@@ -85,6 +88,7 @@ func TestRenderStatus_Golden(t *testing.T) {
 		}),
 	} {
 		t.Run(name, func(t *testing.T) {
+			st := checkstest.WithReport(st)
 			text := renderStatus(st, 80, false)
 			for line := range strings.SplitSeq(text, "\n") {
 				if len(line) > 80 {
@@ -141,6 +145,7 @@ func TestRenderStatus_FoldsDetailsOnlyOnTerminal(t *testing.T) {
 	const last = "the last reason"
 	st := Orphaned()
 	st.NotArmed = []string{"first", "second", "third", last}
+	st = checkstest.WithReport(st)
 	if text := renderStatus(st, 80, false); strings.Contains(text, last) || !strings.Contains(text, "more: add --wide") {
 		t.Error(text)
 	}

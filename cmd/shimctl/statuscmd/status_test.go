@@ -55,7 +55,6 @@ func TestStatus_CheckFailsUnlessHealthy(t *testing.T) {
 		return Variant(Paired, func(st *proto.StatusResponse) { st.Conditions = proto.Conditions(r) })
 	}
 	unknown := append(healthtest.Passed("b"), health.Unsure(health.DiskTrouble, "a", ""))
-	warned := Variant(Paired, func(st *proto.StatusResponse) { st.Warnings = []string{"the backup is old"} })
 	for name, c := range map[string]struct {
 		st           *proto.StatusResponse
 		plain, check int
@@ -63,8 +62,6 @@ func TestStatus_CheckFailsUnlessHealthy(t *testing.T) {
 		"healthy":           {with(healthtest.Passed("a", "b", "w")), exitcode.OK, exitcode.OK},
 		"applications down": {with(healthtest.Report(*health.PodsWaiting.Check())), exitcode.OK, exitcode.NotArmed},
 		"no result":         {with(unknown), exitcode.OK, exitcode.NotArmed},
-		"older release":     {Paired(), exitcode.OK, exitcode.OK},
-		"it has a warning":  {warned, exitcode.OK, exitcode.NotArmed},
 		"unavailable":       {Orphaned(), exitcode.NotServing, exitcode.NotServing},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthtest"
 	"kineshim/proto"
+	"kineshim/status/checks/checkstest"
 )
 
 func TestConditionWatch_IgnoresStaleStatus(t *testing.T) {
@@ -54,7 +55,8 @@ func TestConditionWatch_IgnoresStaleStatus(t *testing.T) {
 		w, got := conditionWatch{until: c.until}, never
 		for at := time.Duration(0); at < time.Minute && got == never; at += step {
 			st, now := Current(), time.Unix(1, 0).Add(at)
-			if c.change(st, at); w.observe(st, now, now) == "" {
+			c.change(st, at)
+			if w.observe(checkstest.WithReport(st), now, now) == "" {
 				got = at
 			}
 		}

@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -81,16 +80,7 @@ Exit codes: 0 if the next step, or restarting a member, is safe now; 5 if it isn
   shimctl upgrade-check -o json | jq -r .do`,
 		Args: command.NoArgs,
 		RunE: command.Run(func(ctx context.Context, _ []string) error {
-			// Prefer a node that can report all members' versions. 0.1.0 doesn't report the witness's.
-			n, err := a.Connect(ctx, func(st *proto.StatusResponse) error {
-				if st.GetLevel() == 0 {
-					return errors.New("it is too old to report all members' versions")
-				}
-				return nil
-			})
-			if err != nil {
-				n, err = a.Open(ctx)
-			}
+			n, err := a.Open(ctx)
 			if err != nil {
 				return err
 			}
@@ -130,7 +120,7 @@ func checkUpgrade(st *proto.StatusResponse, to string) upgrade {
 		case n.GetName() == st.GetPrimary():
 			m.Role = proto.PrimaryRole
 		}
-		m.Done = version.Name(m.Version) == version.Name(to)
+		m.Done = m.Version == to
 		u.Members = append(u.Members, m)
 	}
 
@@ -147,24 +137,16 @@ func checkUpgrade(st *proto.StatusResponse, to string) upgrade {
 // next determines the next step. The primary comes last, so that the other members can always
 // continue if one fails.
 func (u *upgrade) next(st *proto.StatusResponse) {
-	u.Next, u.Do = nothingLeft, "nothing: all members run "+version.Name(u.Version)+", and the upgrade is finished"
+	u.Next, u.Do = nothingLeft, "nothing: all members run "+u.Version+", and the upgrade is finished"
 	for _, role := range []string{proto.WitnessRole, "standby", proto.PrimaryRole} {
-		for i, m := range u.Members {
+		for _, m := range u.Members {
 			if m.Role != role || m.Done {
 				continue
 			}
-			switch {
-			case role == proto.PrimaryRole:
+			if role == proto.PrimaryRole {
 				u.Next, u.Member = switchOver, st.OtherData(m.Name)
 				u.Do = fmt.Sprintf("shimctl promote %s: %s then becomes the standby, and is upgraded last", u.Member, m.Name)
-			case m.Level == 0 && m.Version == "": // the node that responded is too old to report it
-				rest := upgrade{Version: u.Version, Level: u.Level, Members: slices.Clone(u.Members)}
-				rest.Members[i].Done = true
-				rest.next(st)
-				u.Next, u.Member = upgradeAMember, m.Name
-				u.Do = fmt.Sprintf("%s\nThe version of %s is unknown. If it is already upgraded: %s",
-					installOn(m, u.Version), m.Name, rest.Do)
-			default:
+			} else {
 				u.Next, u.Member, u.Do = upgradeAMember, m.Name, installOn(m, u.Version)
 			}
 			return
@@ -188,7 +170,7 @@ func installOn(m upgradeMember, to string) string {
 	if m.Role == proto.WitnessRole {
 		program = "raftwitness"
 	}
-	return fmt.Sprintf("on %s: install %s %s, then systemctl restart %s", m.Name, program, version.Name(to), program)
+	return fmt.Sprintf("on %s: install %s %s, then systemctl restart %s", m.Name, program, to, program)
 }
 
 // restartBlockers returns why the next step, or any other restart of a member, must wait.
@@ -264,14 +246,14 @@ func renderUpgrade(u upgrade) string {
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "MEMBER\tROLE\tRUNS\t")
 	for _, m := range u.Members {
-		done := "to be upgraded to " + version.Name(u.Version)
+		done := "to be upgraded to " + u.Version
 		switch {
 		case m.Done:
 			done = "done"
-		case m.Version == "" && m.Level == 0:
+		case m.Version == "":
 			done = "unknown"
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", m.Name, m.Role, render.OrDash(version.Name(m.Version)), done)
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", m.Name, m.Role, render.OrDash(m.Version), done)
 	}
 	_ = w.Flush() // to a strings.Builder
 	fmt.Fprintf(&b, "\nnext: %s\n", strings.ReplaceAll(u.Do, "\n", "\n      "))

@@ -4,7 +4,6 @@ import (
 	"regexp"
 
 	"kineshim/internal/cli/witnesspipe"
-	"kineshim/internal/version"
 	"kineshim/proto"
 )
 
@@ -16,7 +15,7 @@ func remoteWitnessBlockers(st *proto.StatusResponse, u upgrade) (why []string, d
 	if !st.Member(st.WitnessName()).GetRemote() {
 		return nil, false
 	}
-	if to := version.Name(u.Version); beforeRemoteWitness.MatchString(to) {
+	if to := u.Version; beforeRemoteWitness.MatchString(to) {
 		return []string{"the witness is remote, so failover would never be armed with " + to +
 			": first bring it on site (" + witnesspipe.Manual + ")"}, true
 	}

@@ -59,9 +59,6 @@ func TestUpgradeCheck_ShowsNextStep(t *testing.T) {
 		"no restart while the standby is cloned": {Variant(running(2, next, next, next), func(st *proto.StatusResponse) {
 			st.Armed, st.Nodes[1].State.Progress = false, &proto.Progress{What: "clone"}
 		}), nothingLeft, "", []string{"nothing: all members run new", "NOT NOW: b is busy: clone"}, exitcode.Unsafe},
-		"asked of an old node, the witness may be done": {Variant(Paired,
-			func(st *proto.StatusResponse) { st.Nodes[2].State = nil }), upgradeAMember, "w",
-			[]string{"on w: install raftwitness new", "If it is already upgraded: on b: install kineshim new"}, exitcode.OK},
 		"not while the standby is cloned": {Variant(Cloning, func(st *proto.StatusResponse) { st.Nodes[2].Version = next }),
 			upgradeAMember, "b",
 			[]string{"NOT NOW: b is busy: clone"}, exitcode.Unsafe},
@@ -112,13 +109,6 @@ func TestUpgradeCheck_RefusesToSkipARelease(t *testing.T) {
 	}
 }
 
-func TestUpgradeCheck_PrefersNodeWithAllVersions(t *testing.T) {
-	old, knows := Serve(t, &FakeNode{OnStatus: Always(Paired())}),
-		Serve(t, &FakeNode{OnStatus: Always(running(1, "old", "new", "new")())})
-	shimctl.Invoke(t, []string{old, knows}, "", "upgrade-check", "--to", "new").Expect(t, exitcode.OK,
-		"next: shimctl promote b")
-}
-
 func TestUpgradeCheck_OffersRollingRestartAfterTheWitness(t *testing.T) {
 	for witness, want := range map[string]bool{"old": false, version.Version: true} {
 		text := renderUpgrade(checkUpgrade(running(1, "old", "old", witness)(), version.Version))
@@ -164,17 +154,6 @@ func TestUpgradeFinish_WarnsAndConfirms(t *testing.T) {
 	}
 }
 
-// 0.1.0 and 0.2.0 report their commits, abbreviated to a length that depends on the clone.
-func TestUpgradeCheck_NamesReleasesByNumber(t *testing.T) {
-	s := []string{Serve(t, &FakeNode{OnStatus: Always(running(1, "0c863f4", "5280d9ed", "5280d9e")())})}
-	for _, to := range []string{"0.2.0", "5280d9e"} {
-		shimctl.Invoke(t, s, "", "upgrade-check", "--to", to).Expect(t, exitcode.OK, "0.1.0  to be upgraded to 0.2.0",
-			"standby  0.2.0  done", "witness  0.2.0  done", "next: shimctl promote b")
-	}
-	shimctl.Invoke(t, s, "", "upgrade-check", "-o", "json").Expect(t, exitcode.Unsafe, `"version": "0c863f4"`)
-	shimctl.Invoke(t, s, "", "version").Expect(t, exitcode.OK, "\na        0.1.0", "\nw        0.2.0")
-}
-
 func TestVersion_ShowsMembersAndLevel(t *testing.T) {
 	s := []string{Serve(t, &FakeNode{OnStatus: Always(running(1, "v2", "v2", "v2")())})}
 	shimctl.Invoke(t, s, "", "version").Expect(t, exitcode.OK, "shimctl  "+version.Version, "\na        v2",
@@ -182,7 +161,7 @@ func TestVersion_ShowsMembersAndLevel(t *testing.T) {
 		"The cluster record is at level 1. All members support level 2: see shimctl upgrade-finish.")
 	s = []string{Serve(t, &FakeNode{OnStatus: Always(Variant(running(1, "v2", "v2", "old"),
 		func(st *proto.StatusResponse) { st.Nodes[2].Version = "" }))})}
-	shimctl.Invoke(t, s, "", "version").Expect(t, exitcode.OK, "\nw        older", "is at level 1.\n")
+	shimctl.Invoke(t, s, "", "version").Expect(t, exitcode.OK, "\nw        -", "is at level 1.\n")
 }
 
 func TestStatus_AdvisesOnOutdatedMember(t *testing.T) {
@@ -199,8 +178,5 @@ func TestVersion_WorksWithoutNode(t *testing.T) {
 	shimctl.Invoke(t, []string{DeadSocket(t)}, "", "version").Expect(t, exitcode.OK, "shimctl  "+version.Version,
 		"stderr: connection refused")
 	r := shimctl.Invoke(t, []string{Serve(t, &FakeNode{OnStatus: Always(Paired())})}, "", "version")
-	r.Expect(t, exitcode.OK, "\na        v0.1", "\nb        v0.1")
-	if strings.Contains(r.Stdout, "\nw ") {
-		t.Error("the witness tells no version")
-	}
+	r.Expect(t, exitcode.OK, "\na        v0.1", "\nb        v0.1", "\nw        -")
 }

@@ -48,14 +48,7 @@ func renderVersions(st *proto.StatusResponse) string {
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(w, "shimctl\t%s\t%s %s/%s\n", version.Version, runtime.Version(), runtime.GOOS, runtime.GOARCH)
 	for _, n := range st.GetNodes() {
-		v := version.Name(versionOf(st, n))
-		switch {
-		case v == "" && n.GetLevel() != 0:
-			v = "older"
-		case v == "" && n.GetRole() == proto.WitnessRole: // the node that responded is too old to report it
-			continue
-		}
-		fmt.Fprintf(w, "%s\t%s\t%s\n", n.GetName(), render.OrDash(v), render.HeardAgo(n))
+		fmt.Fprintf(w, "%s\t%s\t%s\n", n.GetName(), render.OrDash(versionOf(st, n)), render.HeardAgo(n))
 	}
 	_ = w.Flush() // to a strings.Builder
 	if level := st.GetLevel(); level != 0 {

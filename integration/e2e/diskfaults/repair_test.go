@@ -283,7 +283,7 @@ func (r *rig) verifyVia(node string) (map[string]*proto.VerifyResponse, error) {
 
 // statusText returns what shimctl status prints below its table.
 func statusText(s *proto.StatusResponse) []string {
-	return slices.Concat(checks.Report(s).Why(), s.GetWarnings(), checks.Report(s).Do())
+	return slices.Concat(checks.Report(s).Why(), checks.Report(s).Warnings(), checks.Report(s).Do())
 }
 
 // names waits until the node's status has all the words. It is for tests of the advice's wording.

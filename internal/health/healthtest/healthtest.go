@@ -27,6 +27,22 @@ func Passed(members ...string) health.Report {
 	return all
 }
 
+// Datastore returns a report that only says whether the datastore is available, and failover armed.
+func Datastore(serving, armed bool) health.Report {
+	r := health.Report{health.Pass(health.DatastoreUnavailable, ""), health.Failover("a", "b", armed)}
+	if !serving {
+		r[0] = health.Fail(health.DatastoreUnavailable, "", "DATASTORE UNAVAILABLE")
+	}
+	if !armed {
+		r[1] = r[1].Because(Detail)
+	}
+
+	for i := range r {
+		r[i].Impact = r[i].Code.Check().Impact
+	}
+	return r
+}
+
 // Report returns the report of the server a, after one check has been failing for two hours.
 func Report(check health.Check) health.Report {
 	subject := ""

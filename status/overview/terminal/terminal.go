@@ -53,7 +53,7 @@ func (t *Text) Overview(o overview.Overview, now time.Time) {
 		t.WriteString("\n")
 		t.Cause("note: ", c)
 	}
-	if len(o.Machines) == 0 { // an older witness has nothing else
+	if len(o.Machines) == 0 { // the members are not known yet
 		return
 	}
 	t.WriteString("\n")
@@ -64,7 +64,7 @@ func (t *Text) Overview(o overview.Overview, now time.Time) {
 	}
 	t.Lines("Failover      ", failover...)
 	t.Lines("Backup        ", o.Backup.Text)
-	t.Lines("Alarms        ", cmp.Or(o.Alarms.Text, "unknown")) // an older witness has no text
+	t.Lines("Alarms        ", o.Alarms.Text)
 	t.Lines("Updates       ", o.Updates.Text)
 	t.machines(o.Machines)
 }

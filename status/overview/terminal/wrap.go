@@ -6,7 +6,7 @@ import (
 	"unicode/utf8"
 )
 
-// Remedies are prose, also from older releases, so commands are recognized by their programs. A command
+// Remedies are prose, so commands are recognized by their programs. A command
 // extends to the end of its clause. A false match only makes a line longer.
 const (
 	program = `(?:sudo|shimctl|systemctl|journalctl|kubectl|etcdctl|echo|chown|chmod|apt|apt-get|dnf|ip|` +

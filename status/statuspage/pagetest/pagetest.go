@@ -27,7 +27,7 @@ func New(t *testing.T) *Checker { return &Checker{t: t, applied: map[string]bool
 // Check applies all rules to a page. state says how it came about.
 func (k *Checker) Check(state any, c statuspage.Cluster, history []statuspage.Entry) {
 	k.page = func() string {
-		return fmt.Sprintf("state: %+v\noverview: %+v\nlinks: %+v\nhistory: %+v", state, *c.Overview, c.Links, history)
+		return fmt.Sprintf("state: %+v\noverview: %+v\nlinks: %+v\nhistory: %+v", state, c.Overview, c.Links, history)
 	}
 
 	k.headline(c.Overview)
@@ -59,7 +59,7 @@ var (
 	presentTense   = regexp.MustCompile(`\b(is|are|has|have)\b`)
 )
 
-func (k *Checker) headline(o *overview.Overview) {
+func (k *Checker) headline(o overview.Overview) {
 	armed, disarmed := strings.Contains(o.Headline, "is armed"), strings.Contains(o.Headline, "NOT ARMED")
 	k.implies("an outage is red", outageHeadline.MatchString(o.Headline), o.State == overview.Bad)
 	k.implies("failover confirms armed", armed, strings.Contains(o.Failover.Text, "is armed"))
@@ -70,7 +70,7 @@ func (k *Checker) headline(o *overview.Overview) {
 	}
 }
 
-func (k *Checker) machines(o *overview.Overview) {
+func (k *Checker) machines(o overview.Overview) {
 	forecast := fmt.Sprint(o.IfLost)
 	noDatastore := strings.Contains(o.Headline, "UNAVAILABLE")
 

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	"kineshim/proto"
+	"kineshim/status/checks/checkstest"
 )
 
 // FakeNode is a data node's control service as far as shimctl sees it. A nil function returns
@@ -37,7 +38,8 @@ type FakeNode struct {
 }
 
 func (c *FakeNode) Status(ctx context.Context, _ *proto.StatusRequest) (*proto.StatusResponse, error) {
-	return c.OnStatus(ctx)
+	st, err := c.OnStatus(ctx)
+	return checkstest.WithReport(st), err
 }
 
 func (c *FakeNode) Promote(ctx context.Context, r *proto.PromoteRequest) (*proto.PromoteResponse, error) {
