@@ -165,13 +165,13 @@ func (s *session) dumpDatabase(
 	return nil
 }
 
-// describe asks the primary. The result is nil if that runs a version before 0.4.0.
+// describe asks the primary.
 func (m *Manager) describe(ctx context.Context, name string) (*pb.DatabaseDescription, error) {
 	if m.Primary() {
 		return m.Databases.Describe(ctx, name)
 	}
 	d, err := m.Peer.DescribeDatabase(ctx, &pb.DumpRequest{Name: name})
-	if err != nil && status.Code(err) != codes.Unimplemented {
+	if err != nil {
 		return nil, errors.New(status.Convert(err).Message())
 	}
 	return d, nil

@@ -132,7 +132,7 @@ type NodeState struct {
 	UpgradingTo     uint32    `protobuf:"varint,30,opt,name=upgrading_to,json=upgradingTo,proto3" json:"upgrading_to,omitempty"`             // standby: the major version to which it is copying the databases; 0: none
 	StartFailed     bool      `protobuf:"varint,31,opt,name=start_failed,json=startFailed,proto3" json:"start_failed,omitempty"`             // the last start failed
 	SnapshotPending bool      `protobuf:"varint,98,opt,name=snapshot_pending,json=snapshotPending,proto3" json:"snapshot_pending,omitempty"` // a standby needs the end of a transaction from the primary to start
-	// How long ago PostgreSQL was asked for flush_lsn; -1: it has not answered yet. Always 0 before 0.5.0.
+	// How long ago PostgreSQL was asked for flush_lsn; -1: it has not answered yet.
 	FlushLsnAgeMs int64 `protobuf:"varint,32,opt,name=flush_lsn_age_ms,json=flushLsnAgeMs,proto3" json:"flush_lsn_age_ms,omitempty"`
 	// The gate.
 	GateOpen         bool     `protobuf:"varint,40,opt,name=gate_open,json=gateOpen,proto3" json:"gate_open,omitempty"`
@@ -163,7 +163,7 @@ type NodeState struct {
 	DataDamaged bool   `protobuf:"varint,75,opt,name=data_damaged,json=dataDamaged,proto3" json:"data_damaged,omitempty"` // this copy of the data has known damage; see integrity
 	// Standby: why it can't be promoted soon although it may have every write. Empty: it can.
 	ReplayTrouble string `protobuf:"bytes,76,opt,name=replay_trouble,json=replayTrouble,proto3" json:"replay_trouble,omitempty"`
-	// The file system of the data directory. A total of 0 means unknown, as from older versions.
+	// The file system of the data directory. A total of 0 means unknown.
 	DiskFreeBytes  uint64 `protobuf:"varint,77,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
 	DiskTotalBytes uint64 `protobuf:"varint,78,opt,name=disk_total_bytes,json=diskTotalBytes,proto3" json:"disk_total_bytes,omitempty"`
 	// The memory of the machine, or the service's limit if that is lower. 0 before 0.8.0.
@@ -177,7 +177,7 @@ type NodeState struct {
 	// The lost writes that this node has saved, until an operator discards them.
 	LostWrites      string `protobuf:"bytes,93,opt,name=lost_writes,json=lostWrites,proto3" json:"lost_writes,omitempty"`
 	LostWritesDoubt string `protobuf:"bytes,97,opt,name=lost_writes_doubt,json=lostWritesDoubt,proto3" json:"lost_writes_doubt,omitempty"` // the doubt of the most serious set; see LostWrites
-	// What is known about this copy of the data. Unset: the version is too old to verify it.
+	// What is known about this copy of the data.
 	Integrity *Integrity `protobuf:"bytes,94,opt,name=integrity,proto3" json:"integrity,omitempty"`
 	// Applications' indexes don't match this machine's sort order.
 	CollationChanged bool     `protobuf:"varint,95,opt,name=collation_changed,json=collationChanged,proto3" json:"collation_changed,omitempty"`
@@ -678,10 +678,9 @@ type Integrity struct {
 	// PostgreSQL receives no WAL, and the fields below are about to be updated.
 	TablePending bool `protobuf:"varint,10,opt,name=table_pending,json=tablePending,proto3" json:"table_pending,omitempty"`
 	// The table had this row, and this version of the users and roles, by this WAL position; 0: not known.
-	TableRow    int64  `protobuf:"varint,11,opt,name=table_row,json=tableRow,proto3" json:"table_row,omitempty"`
-	TableAccess uint64 `protobuf:"varint,12,opt,name=table_access,json=tableAccess,proto3" json:"table_access,omitempty"`
-	TableLsn    uint64 `protobuf:"varint,13,opt,name=table_lsn,json=tableLsn,proto3" json:"table_lsn,omitempty"`
-	// The fields below are empty before 0.5.0.
+	TableRow    int64      `protobuf:"varint,11,opt,name=table_row,json=tableRow,proto3" json:"table_row,omitempty"`
+	TableAccess uint64     `protobuf:"varint,12,opt,name=table_access,json=tableAccess,proto3" json:"table_access,omitempty"`
+	TableLsn    uint64     `protobuf:"varint,13,opt,name=table_lsn,json=tableLsn,proto3" json:"table_lsn,omitempty"`
 	Findings    []*Finding `protobuf:"bytes,14,rep,name=findings,proto3" json:"findings,omitempty"`                          // all known damage, the worst first
 	ScrubRemedy string     `protobuf:"bytes,15,opt,name=scrub_remedy,json=scrubRemedy,proto3" json:"scrub_remedy,omitempty"` // what an operator must do about scrub_error; empty: it is retried
 	// Why this node, as the standby or as the source, delays the clone that repairs the standby:
@@ -1079,9 +1078,8 @@ type VipState struct {
 	Unusable    bool                   `protobuf:"varint,14,opt,name=unusable,proto3" json:"unusable,omitempty"`                          // clients couldn't reach the address on this node; problem has the cause
 	HookMoved   bool                   `protobuf:"varint,13,opt,name=hook_moved,json=hookMoved,proto3" json:"hook_moved,omitempty"`       // the hook has moved the address to this node
 	Draining    bool                   `protobuf:"varint,15,opt,name=draining,proto3" json:"draining,omitempty"`                          // this node has lost the role, and still answers requests that have waited
-	// These are empty before 0.6.0.
-	Macs       []string `protobuf:"bytes,16,rep,name=macs,proto3" json:"macs,omitempty"`              // of all interfaces that may answer for the address
-	Unanswered bool     `protobuf:"varint,17,opt,name=unanswered,proto3" json:"unanswered,omitempty"` // problem is that the other node holds the address, and doesn't answer for it
+	Macs        []string               `protobuf:"bytes,16,rep,name=macs,proto3" json:"macs,omitempty"`                                   // of all interfaces that may answer for the address
+	Unanswered  bool                   `protobuf:"varint,17,opt,name=unanswered,proto3" json:"unanswered,omitempty"`                      // problem is that the other node holds the address, and doesn't answer for it
 	// Since the process started.
 	Conflicts     uint64 `protobuf:"varint,9,opt,name=conflicts,proto3" json:"conflicts,omitempty"`
 	Takeovers     uint64 `protobuf:"varint,10,opt,name=takeovers,proto3" json:"takeovers,omitempty"`
@@ -1240,17 +1238,16 @@ func (x *VipState) GetHookFailures() uint64 {
 }
 
 type BeginRebuildRequest struct {
-	state    protoimpl.MessageState `protogen:"open.v1"`
-	Node     string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	Epoch    uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	Instance string                 `protobuf:"bytes,3,opt,name=instance,proto3" json:"instance,omitempty"`
-	Nonce    string                 `protobuf:"bytes,4,opt,name=nonce,proto3" json:"nonce,omitempty"`
-	// These are false or 0 before 0.5.0.
-	Damaged           bool   `protobuf:"varint,5,opt,name=damaged,proto3" json:"damaged,omitempty"`                                                // the standby has known damage
-	KnowsSourceDamage bool   `protobuf:"varint,6,opt,name=knows_source_damage,json=knowsSourceDamage,proto3" json:"knows_source_damage,omitempty"` // it knows of the primary's damage, and keeps what may be better
-	LostWrites        bool   `protobuf:"varint,7,opt,name=lost_writes,json=lostWrites,proto3" json:"lost_writes,omitempty"`                        // its data has committed writes that the primary lacks
-	HasData           bool   `protobuf:"varint,8,opt,name=has_data,json=hasData,proto3" json:"has_data,omitempty"`                                 // its data directory is complete, whatever an overtaken state says
-	Timeline          uint32 `protobuf:"varint,9,opt,name=timeline,proto3" json:"timeline,omitempty"`                                              // the primary's timeline at the check for lost writes
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	Node              string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	Epoch             uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Instance          string                 `protobuf:"bytes,3,opt,name=instance,proto3" json:"instance,omitempty"`
+	Nonce             string                 `protobuf:"bytes,4,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	Damaged           bool                   `protobuf:"varint,5,opt,name=damaged,proto3" json:"damaged,omitempty"`                                                // the standby has known damage
+	KnowsSourceDamage bool                   `protobuf:"varint,6,opt,name=knows_source_damage,json=knowsSourceDamage,proto3" json:"knows_source_damage,omitempty"` // it knows of the primary's damage, and keeps what may be better
+	LostWrites        bool                   `protobuf:"varint,7,opt,name=lost_writes,json=lostWrites,proto3" json:"lost_writes,omitempty"`                        // its data has committed writes that the primary lacks
+	HasData           bool                   `protobuf:"varint,8,opt,name=has_data,json=hasData,proto3" json:"has_data,omitempty"`                                 // its data directory is complete, whatever an overtaken state says
+	Timeline          uint32                 `protobuf:"varint,9,opt,name=timeline,proto3" json:"timeline,omitempty"`                                              // the primary's timeline at the check for lost writes
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -3804,7 +3801,7 @@ type Condition struct {
 	Waiting       bool                   `protobuf:"varint,9,opt,name=waiting,proto3" json:"waiting,omitempty"`                               // the remedy is to wait
 	Observer      string                 `protobuf:"bytes,10,opt,name=observer,proto3" json:"observer,omitempty"`                             // the member that has observed it
 	ImpliedBy     string                 `protobuf:"bytes,11,opt,name=implied_by,json=impliedBy,proto3" json:"implied_by,omitempty"`          // the code of the failing check that it follows from
-	Unsupported   bool                   `protobuf:"varint,12,opt,name=unsupported,proto3" json:"unsupported,omitempty"`                      // an older release can't report it
+	Unsupported   bool                   `protobuf:"varint,12,opt,name=unsupported,proto3" json:"unsupported,omitempty"`                      // no member can report it
 	AtUnixMilli   int64                  `protobuf:"varint,13,opt,name=at_unix_milli,json=atUnixMilli,proto3" json:"at_unix_milli,omitempty"` // the time of the evidence, if that is a past event; 0: now
 	Applications  []string               `protobuf:"bytes,14,rep,name=applications,proto3" json:"applications,omitempty"`                     // those that it keeps down, as namespace/name
 	Defers        []string               `protobuf:"bytes,15,rep,name=defers,proto3" json:"defers,omitempty"`                                 // the codes whose alarms wait for the subject's update window
@@ -5011,7 +5008,7 @@ type FollowRequest struct {
 	// The newest row and revision in the replica.
 	Row      int64 `protobuf:"varint,2,opt,name=row,proto3" json:"row,omitempty"`
 	Revision int64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
-	// The digest of the replica's keys; unset from older versions.
+	// The digest of the replica's keys.
 	Digest *uint64 `protobuf:"fixed64,4,opt,name=digest,proto3,oneof" json:"digest,omitempty"`
 	// The engine that sent or wrote the replica's newest commits; 0: it was loaded from the table.
 	Engine        int64 `protobuf:"varint,5,opt,name=engine,proto3" json:"engine,omitempty"`
@@ -5100,7 +5097,7 @@ type FollowResponse struct {
 	Swept     int64 `protobuf:"varint,6,opt,name=swept,proto3" json:"swept,omitempty"`
 	// Users, roles and permissions, in the first message and after a change. Empty: unchanged.
 	Access []byte `protobuf:"bytes,7,opt,name=access,proto3" json:"access,omitempty"`
-	// In the first message only: this engine's random ID. Older versions send 0, and compare no digest.
+	// In the first message only: this engine's random ID.
 	Engine        int64 `protobuf:"varint,8,opt,name=engine,proto3" json:"engine,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

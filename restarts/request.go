@@ -162,7 +162,7 @@ func (q Request) Remedy() (steps []string) {
 		steps = append(steps, fmt.Sprintf("get %s running and healthy. If it has never gone down, run there: %s",
 			t.Server, wordings[t.Action].byHand))
 	} else if t, found := q.find(Asked); found {
-		steps = append(steps, fmt.Sprintf("on %s, check the clock, that kineshim 0.6.0 or later is installed, and: "+
+		steps = append(steps, fmt.Sprintf("on %s, check the clock, and: "+
 			"systemctl status %s.timer %[2]s", t.Server, health.RestartUnit))
 	}
 

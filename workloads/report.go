@@ -45,7 +45,7 @@ func forecastOf(c *rules.Cluster, server string) *pb.ServerForecast {
 	node := c.Server(server)
 	if node == nil {
 		return &pb.ServerForecast{Name: server,
-			Summary: "no pods move, because it has no node in Kubernetes, or runs a kineshim older than 0.3.0"}
+			Summary: "no pods move, because it has no node in Kubernetes"}
 	}
 	f := &pb.ServerForecast{Name: server, Node: node.Name}
 	pods, obstructed := map[rules.Kind]int{}, 0

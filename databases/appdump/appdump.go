@@ -85,7 +85,7 @@ func (d Databases) dumpWith(ctx context.Context, policy lockPolicy, name string,
 func (d Databases) dump(ctx context.Context, policy lockPolicy, name string, w io.Writer) error {
 	if description, err := d.Describe(ctx, name); err != nil {
 		return err
-	} else if description.GetSkip() { // an uploader of an older version doesn't ask first
+	} else if description.GetSkip() { // a dump now would replace the one that is to be restored
 		return errors.New("the recovery has not restored it yet")
 	}
 	// pg_dump would omit the rows of a lost page without an error, and could spread the damage. A check

@@ -157,11 +157,7 @@ func whySolo(v *datanode.View, me, primary *pb.NodeStatus) []string {
 	if primary.Reachable && primary.State.GetAppliedIndex() > me.State.GetAppliedIndex() {
 		return []string{v.Self + " has not received the latest cluster record yet"}
 	}
-	why := v.Self + " may lack acknowledged writes" + soloSince(v.Record)
-	if primary.Reachable { // it runs a version before 0.3.0
-		why += ": run shimctl status on " + v.Other + " for the current reason"
-	}
-	return []string{why}
+	return []string{v.Self + " may lack acknowledged writes" + soloSince(v.Record)}
 }
 
 // soloSince returns a clause that says when and why the primary became solo; "" if no Solo event

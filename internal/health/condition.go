@@ -92,7 +92,7 @@ type Condition struct {
 	Waiting bool `json:"waiting,omitempty"`
 	// At is the time of the evidence, if that is a past event such as a verification; zero: now.
 	At time.Time `json:"at,omitzero"`
-	// Unsupported means that an older release can't report it, or that the check isn't installed. The status is
+	// Unsupported means that no member can report it, or that the check isn't installed. The status is
 	// then unknown, or a guess.
 	Unsupported bool `json:"unsupported,omitempty"`
 	// Disabled means that it passes only because its feature is switched off.

@@ -176,7 +176,7 @@ func links(st *pb.StatusResponse) []statuspage.Link {
 	if !standby.GetStreaming() {
 		all[0].State, all[0].Text = statuspage.Warn, "not streaming"
 	}
-	switch { // an older standby reports neither
+	switch {
 	case s.Primary == "":
 	case standby.Lacks(report.NeedWitnessLink):
 		all[2].State, all[2].Text = statuspage.Bad, "no contact"

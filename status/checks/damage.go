@@ -110,9 +110,7 @@ func (v view) verified(n *pb.NodeStatus) health.Condition {
 		return health.Fail(health.DataUnverified, name, "Some data on %s can't be verified.", name).
 			Because(cause).Do(ScrubRemedy(name, i))
 	case at == 0:
-		c := health.Unsure(health.DataUnverified, name, "The data on "+name+" has not passed its first scrub yet.")
-		c.Unsupported = i == nil
-		return c
+		return health.Unsure(health.DataUnverified, name, "The data on "+name+" has not passed its first scrub yet.")
 	case v.now.Sub(time.UnixMilli(at)) <= verifyOverdue:
 		return health.Pass(health.DataUnverified, name)
 	}

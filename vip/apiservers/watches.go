@@ -69,7 +69,7 @@ func (c *Counter) Count(ctx context.Context, servers []netip.Addr) []int {
 	own, ownErr := c.Own.Watches(ctx, nil)
 	other, err := c.Peer.Watches(ctx, &pb.WatchCountsRequest{})
 	switch {
-	case ownErr != nil || status.Code(err) == codes.Unimplemented: // versions before 0.3.0 don't report
+	case ownErr != nil:
 		return slices.Repeat([]int{apibalancer.Unknown}, len(servers))
 	case err != nil: // a node that doesn't answer is assumed to serve no API server either
 		other = &pb.WatchCountsResponse{Addresses: c.peerAddresses}

@@ -132,7 +132,7 @@ func (t *Tracker) Verdict(after, holdOff time.Duration, now time.Time) Verdict {
 	switch {
 	case !v.Silent:
 	case !t.silence.running() || now.Sub(t.observed) > maxGap:
-		v.Doubt = "the witness hasn't confirmed it: it is unreachable, or older than version 0.3.0"
+		v.Doubt = "the witness hasn't confirmed it, and may be unreachable"
 	case !t.Settled(holdOff, now):
 		v.Doubt = t.holdOffCause + ", so the other one " + Deadline(t.holdOffSince.Add(holdOff))
 		v.HeldOff = true

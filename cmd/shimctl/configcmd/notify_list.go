@@ -159,7 +159,7 @@ func (l channelList) print(out io.Writer) error {
 	}
 
 	for _, name := range l.Unknown {
-		fmt.Fprintf(w, "The channels of %s are unknown: it is unreachable, or runs 0.5.0 or earlier.\n", name)
+		fmt.Fprintf(w, "The channels of %s are unknown: it is unreachable, or has not reported them.\n", name)
 	}
 	for _, name := range l.Differing {
 		fmt.Fprintf(w, "%s last reported other channels. If that persists, see shimctl status.\n", name)

@@ -101,7 +101,7 @@ func TestNotifyList_NamesEachSource(t *testing.T) {
 		{shared, []string{"command heartbeat", "heartbeat", "heartbeat"},
 			heartbeat + " - command configuration file of " + first},
 		{shared, []string{"heartbeat", "heartbeat"},
-			heartbeat + " The channels of " + last + " are unknown: it is unreachable, or runs 0.5.0 or earlier."},
+			heartbeat + " The channels of " + last + " are unknown: it is unreachable, or has not reported them."},
 		{shared, []string{"heartbeat", "heartbeat", "slack"},
 			heartbeat + " " + last + " last reported other channels. If that persists, see shimctl status."},
 	} {

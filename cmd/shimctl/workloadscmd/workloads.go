@@ -105,12 +105,11 @@ func renderWorkloads(out io.Writer, r *proto.WorkloadsReport, wide bool) error {
 	}
 	fmt.Fprint(out, notes.String())
 
-	if r.GetApplications() != nil { // an older daemon has none
-		renderApplications(out, proto.ApplicationsOf(r.GetApplications()), time.Now())
-		if !wide {
-			return nil
-		}
+	renderApplications(out, proto.ApplicationsOf(r.GetApplications()), time.Now())
+	if !wide {
+		return nil
 	}
+
 	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	for _, s := range r.GetServers() {
 		fmt.Fprintf(table, "\nIf %s fails now: %s\n", s.GetName(), s.GetSummary())

@@ -155,7 +155,7 @@ func dial(ctx context.Context, dataDir string) (c net.Conn, err error) {
 
 	switch {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ECONNREFUSED):
-		return nil, fmt.Errorf("%w at %s: it isn't running yet, is older than 0.3.0, or was started with "+
+		return nil, fmt.Errorf("%w at %s: it isn't running yet, or was started with "+
 			"another data_dir. Restart it instead", ErrNoService, filepath.Join(dataDir, SocketName))
 	case err != nil:
 		return nil, fmt.Errorf("connect to %s: %w", filepath.Join(dataDir, SocketName), err)
