@@ -20,17 +20,21 @@ func (r *rig) upgradeStopped(t *testing.T, stop func(*testing.T)) {
 	r.runsOn(t, r.release, true)
 	stop(t)
 
-	for _, node := range cluster.Nodes {
+	for _, node := range []string{cluster.Witness, cluster.A, cluster.B} {
 		r.use(t, node, r.now)
+		must(t, r.Start(t.Context(), node))
 	}
-	must(t, r.StartAll(t.Context()))
 	r.waitArmed(t)
 	r.runsOn(t, r.release, false)
 }
 
+// stopAll stops the members in the manual's order.
 func (r *rig) stopAll(t *testing.T) {
 	t.Helper()
-	must(t, r.StopAll(t.Context()))
+	primary := r.primary(t)
+	for _, node := range []string{cluster.Other(primary), primary, cluster.Witness} {
+		must(t, r.Stop(t.Context(), node))
+	}
 }
 
 func (r *rig) killAll(t *testing.T) {
