@@ -49,20 +49,18 @@ func TestPods_MissingOneStopsTheRunUntilItIsAccepted(t *testing.T) {
 		"web":    "pod web-1 of Deployment shop/web",
 		"till":   "pod till-0 of Deployment shop/till",
 	} {
-		for _, peerIsOld := range []bool{false, true} {
-			withApplications(t, func(w *world) {
-				w.application(name).startsIn, w.servers[0].isOld = never, peerIsOld
-				w.ask(Reboot)
-				w.run(20 * time.Minute)
-				w.expect("node2 reboot", health.RestartStopped)
-				w.expectAlarmSays(health.RestartStopped, want, "A new run, or --cancel, accepts that")
+		withApplications(t, func(w *world) {
+			w.application(name).startsIn = never
+			w.ask(Reboot)
+			w.run(20 * time.Minute)
+			w.expect("node2 reboot", health.RestartStopped)
+			w.expectAlarmSays(health.RestartStopped, want, "A new run, or --cancel, accepts that")
 
-				w.application(name).pods[0].readyAt = time.Now().Add(never) // or it would be the next one
-				w.ask(Reboot)
-				w.run(20 * time.Minute)
-				w.expect(bothReboot)
-			})
-		}
+			w.application(name).pods[0].readyAt = time.Now().Add(never) // or it would be the next one
+			w.ask(Reboot)
+			w.run(20 * time.Minute)
+			w.expect(bothReboot)
+		})
 	}
 }
 

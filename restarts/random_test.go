@@ -54,7 +54,6 @@ func TestJob_RandomHistories(t *testing.T) {
 			withApplications(t, func(w *world) {
 				random := rand.New(rand.NewPCG(uint64(seed), 0))
 				w.history = [][]byte{nil}
-				w.servers[seed%2].isOld = seed%3 == 2
 				w.interfere = func(m *machine) error { return w.disturb(random, m) }
 				if seed%4 < 2 {
 					w.beginCalmReboot(random)

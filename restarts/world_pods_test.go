@@ -181,7 +181,7 @@ func (m *machine) lacking() string {
 }
 
 func (m *machine) Pods(context.Context) (*rules.Cluster, error) {
-	if err := m.call(); err != nil || m.applications == nil || m.isOld {
+	if err := m.call(); err != nil || m.applications == nil {
 		return nil, err
 	}
 	if m.apiError != nil {

@@ -3,7 +3,6 @@ package restarts
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -74,8 +73,6 @@ type machine struct {
 	// It refuses reboots until both of these, but only the lock can be seen beforehand.
 	lockedUntil, refusesUntil time.Time
 	hasRefused                bool
-	// isOld imitates 0.6.0, which knows no pods, locks, refusals or later fields of the request.
-	isOld bool
 
 	busy, unstartable, refusal error
 	work                       Work
@@ -202,7 +199,7 @@ func (m *machine) RequireStartable(context.Context, Action) error {
 
 func (m *machine) RequireUninhibited(_ context.Context, action Action) error {
 	err := m.call()
-	if action == Reboot && !m.isOld && time.Now().Before(m.lockedUntil) {
+	if action == Reboot && time.Now().Before(m.lockedUntil) {
 		return errLocked
 	}
 	return err
@@ -237,9 +234,6 @@ func (m *machine) Begin(_ context.Context, action Action) error {
 
 	isBlocked := time.Now().Before(m.lockedUntil) || time.Now().Before(m.refusesUntil)
 	if action == Reboot && isBlocked {
-		if m.isOld {
-			return errors.New("access denied")
-		}
 		m.hasRefused = true
 		return service.ErrRefused
 	}
@@ -258,7 +252,7 @@ func (m *machine) Begin(_ context.Context, action Action) error {
 	}
 
 	m.acted[m.name+m.lastRead] = true
-	if action == Reboot && !m.isOld {
+	if action == Reboot {
 		m.owed, m.owedTo = m.readyWhenAsked, m.lastRead
 	}
 	m.actions = append(m.actions, m.name+" "+string(action))
@@ -293,27 +287,9 @@ func (m *machine) Txn(_ context.Context, r *etcdserverpb.TxnRequest,
 	key := string(r.Compare[0].Key)
 	unchanged := cmp.Or(m.keys[key], new(mvccpb.KeyValue)).ModRevision == r.Compare[0].GetModRevision()
 	if unchanged {
-		value := r.Success[0].GetRequestPut().GetValue()
-		if m.isOld && key == RequestKey {
-			value = m.dropLaterFields(value)
-		}
-		m.put(key, value)
+		m.put(key, r.Success[0].GetRequestPut().GetValue())
 	}
 	return &etcdserverpb.TxnResponse{Succeeded: unchanged}, m.call()
-}
-
-// dropLaterFields returns a request as 0.6.0 would store it.
-func (w *world) dropLaterFields(value []byte) []byte {
-	var old struct {
-		ID, Cluster, By, Asked, Unattended, Patience, Stopped, Canceled any
-
-		Turns [2]struct{ Server, Action, Instance, BootID, Phase, Waiting any }
-	}
-	w.must(json.Unmarshal(value, &old))
-
-	value, err := json.Marshal(old)
-	w.must(err)
-	return value
 }
 
 func (w *world) put(key string, value []byte) {

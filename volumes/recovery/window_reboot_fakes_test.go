@@ -61,7 +61,7 @@ func (s nightServer) Begin(context.Context, restarts.Action) error {
 		return errors.New("only node1 is to reboot")
 	}
 
-	needsBackup := !s.isOld && !s.byOperator
+	needsBackup := !s.byOperator
 	overdue := time.Since(s.backupBegan) >= 10*time.Minute
 	backedUp := s.backups > 0 && s.runningBackups == 0 && !s.backupFailed && s.backupTakes < 10*time.Minute
 	switch {

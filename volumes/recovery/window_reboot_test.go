@@ -124,7 +124,6 @@ func TestWindowReboot_OnlyItPermitsARecovery(t *testing.T) {
 		"a failed backup":        {nightSetup{backupFails: true}, nil, 1, false},
 		"too slow a backup":      {nightSetup{backupTakes: 11 * m}, nil, 1, false},
 		"a backup that hangs":    {nightSetup{backupTakes: never, ignoresTimeout: true}, nil, 1, false},
-		"0.6.0":                  {nightSetup{isOld: true}, nil, 1, false},
 		"an operator's run":      {nightSetup{byOperator: true}, nil, 1, false},
 		"reboot in the backup":   {nightSetup{backupTakes: 5 * m}, events{{2 * m, "reboot"}}, 0, false},
 		"poweroff in the backup": {nightSetup{backupTakes: 5 * m}, events{{2 * m, "poweroff"}}, 0, false},
@@ -243,7 +242,7 @@ func TestWindowReboot_RandomNights(t *testing.T) {
 			backupTakes: oneOf(random, 0, 0, time.Minute, time.Minute, 9*time.Minute, 11*time.Minute),
 			rebootDelay: oneOf(random, 0, 0, 30*time.Second, 3*time.Minute, never),
 			begin:       oneOf(random, nil, nil, nil, nil, nil, nil, errRefused, errJobKilled),
-			backupFails: rarely(), isOld: rarely(), byOperator: rarely(),
+			backupFails: rarely(), byOperator: rarely(),
 		}
 
 		events := make([]nightEvent, random.IntN(5))

@@ -83,8 +83,8 @@ type nightSetup struct {
 	backupFails, ignoresTimeout bool
 	// begin is the error of systemctl reboot, which then does nothing.
 	begin error
-	// isOld means that it runs 0.6.0, and byOperator that an operator requests the run.
-	isOld, byOperator bool
+	// byOperator means that an operator requests the run.
+	byOperator bool
 }
 
 var errJobKilled = errors.New("the job is killed before it calls systemctl")
@@ -161,7 +161,7 @@ func (n *night) startJob(server string) {
 	}
 
 	job := &restarts.Job{StateFile: filepath.Join(n.dataDir, server)}
-	if server == "node1" && !n.isOld {
+	if server == "node1" {
 		job.Backup.Run = n.backUp
 	}
 	n.jobs[server] = job
