@@ -134,7 +134,7 @@ func TestWorkloads_HeldPodsWaitForProof(t *testing.T) {
 
 func TestWorkloads_PreviousReleaseMovesAHeldPod(t *testing.T) {
 	s := New(t, WithPostgres)
-	s.installFrom(s.buildPackagesOf("0.7.0", "2a5d00f0"))
+	s.installFrom(s.buildPreviousPackages())
 	s.CreateCluster("--k3s --vip " + VIP)
 	s.InstallK3s(s.Servers()...)
 	s.Node2.awaitForecasts()

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"kineshim/integration/e2e/upgrade"
 )
 
 const (
@@ -27,11 +29,12 @@ git archive %s | tar -x -C "$work"
 make -C "$work" packages VERSION=%s ARCHS="$(go env GOARCH)" FORMATS=deb
 mv "$work/dist" "$1"`
 
-// buildPackagesOf returns the directory in which the hosts find a release's packages.
-func (s *Site) buildPackagesOf(version, commit string) string {
+// buildPreviousPackages returns the directory in which the hosts find the previous release's packages.
+func (s *Site) buildPreviousPackages() string {
 	s.t.Helper()
-	dir := "release-" + version
-	onBuildMachine(s.t, fmt.Sprintf(buildPackagesFormat, commit, version), filepath.Join(s.files, dir))
+	release := upgrade.Previous
+	dir := "release-" + release.Name
+	onBuildMachine(s.t, fmt.Sprintf(buildPackagesFormat, release.Commit, release.Name), filepath.Join(s.files, dir))
 	return "/lab/files/" + dir
 }
 

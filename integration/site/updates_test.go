@@ -6,13 +6,14 @@ import (
 	"testing"
 	"time"
 
+	"kineshim/integration/e2e/upgrade"
 	"kineshim/internal/health"
 	"kineshim/status/alarm"
 )
 
 func TestUpdates_UpgradeRunningDaemons(t *testing.T) {
 	s, page := &shop{Site: New(t, WithPostgres)}, ReadPage(t, "docs/operate/upgrade.md")
-	s.installFrom(s.buildPackagesOf("0.5.0", "fcdd3c44"))
+	s.installFrom(s.buildPreviousPackages())
 	s.CreateCluster("--vip " + VIP)
 	s.receiveAlarms()
 	checkWrites := s.writeKeys()
@@ -138,10 +139,10 @@ func TestUpdates_WindowIgnoresBrokenApplications(t *testing.T) {
 	s.requireNoAlarm()
 }
 
-// node2 stays at 0.6.0. It takes the first turn of one run, and the second turn of the next.
+// node2 stays at the previous release. It takes the first turn of one run, and the second of the next.
 func TestUpdates_RebootsBesidePreviousRelease(t *testing.T) {
 	site := New(t, WithPostgres)
-	site.installFrom(site.buildPackagesOf("0.6.0", "ddb06d4e"))
+	site.installFrom(site.buildPreviousPackages())
 	site.CreateCluster("--k3s --vip " + VIP)
 	site.InstallK3s(site.Servers()...)
 	site.Node2.awaitForecasts()
@@ -150,7 +151,7 @@ func TestUpdates_RebootsBesidePreviousRelease(t *testing.T) {
 	site.Witness.Run("systemctl restart raftwitness")
 	site.Node1.Run("shimctl wait; systemctl restart kineshim")
 	site.Node1.Until("shimctl status")
-	site.Node2.Run("kineshim --version", "0.6.0")
+	site.Node2.Run("kineshim --version", upgrade.Previous.Name)
 
 	s := deployShop(site)
 	checkWrites := s.writeKeys()
