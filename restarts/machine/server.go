@@ -18,6 +18,7 @@ import (
 	"kineshim/internal/process/service"
 	"kineshim/internal/rootjob"
 	"kineshim/restarts"
+	"kineshim/status/checks"
 	"kineshim/volumes"
 	"kineshim/workloads/rules"
 )
@@ -139,6 +140,10 @@ func (s *Server) requireNoVolumeOperation(ctx context.Context) error {
 
 // RequireStartable asks the installed kineshim, which may be newer than the running one.
 func (s *Server) RequireStartable(ctx context.Context, action restarts.Action) error {
+	if err := checks.RequireRecentVersions(s.Status); err != nil {
+		return err
+	}
+
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	if action == restarts.K3s && !service.UnitKnown(ctx, k3sUnit) {

@@ -69,6 +69,16 @@ func must(t *testing.T, err error) {
 	}
 }
 
+func TestServer_DoesNotRestartBesideATooOldMember(t *testing.T) {
+	s := newServer(t, new(journals))
+	s.Status.Nodes = []*proto.NodeStatus{{Name: "b", Reachable: true, Version: "0.6.0"}}
+
+	err := s.RequireStartable(t.Context(), restarts.Kineshim)
+	if err == nil || !strings.Contains(err.Error(), "b runs 0.6.0") {
+		t.Errorf("RequireStartable() = %v; want an error that names b and its version", err)
+	}
+}
+
 func TestServer_RequireQuiet(t *testing.T) {
 	var keys journals
 	s := newServer(t, &keys)
