@@ -8,14 +8,11 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"kineshim/backup/catalog"
 	pb "kineshim/proto"
 )
-
-var errOldPrimary = errors.New("the primary's version can't load dumps")
 
 // loadDumpsIfDue loads the schema of each database's newest dump once a night. After a problem, it
 // also tries each new dump. Such a problem is no error: it is the database's own condition.
@@ -29,10 +26,8 @@ func (s *session) loadDumpsIfDue(ctx context.Context) error {
 			tonight && (!outcome.IsProblem() || tried == d.dump) {
 			return nil
 		}
-		if _, err := s.loadDump(ctx, d.dump, false); !errors.Is(err, errOldPrimary) {
-			return err
-		}
-		return nil
+		_, err := s.loadDump(ctx, d.dump, false)
+		return err
 	})
 }
 
@@ -55,8 +50,6 @@ func (s *session) loadDumps(ctx context.Context, r *pb.RunBackupRequest, p progr
 		problem, err := s.loadDump(ctx, d.dump, rows)
 		what := fmt.Sprintf("the dump of %s from %s", name, catalog.Format(d.dump.Time))
 		switch {
-		case errors.Is(err, errOldPrimary):
-			p.done(fmt.Sprintf("Not loaded: %s, because %v.", what, err))
 		case err != nil:
 			return err
 		case problem != "" && r.GetDumpsOnlyWarn():
@@ -110,10 +103,7 @@ func (m *Manager) try(
 	if err == nil {
 		r, err = pb.SendDump(out, first, dump)
 	}
-	switch {
-	case status.Code(err) == codes.Unimplemented:
-		return nil, errOldPrimary
-	case err != nil:
+	if err != nil {
 		return nil, errors.New(status.Convert(err).Message())
 	}
 	return r, nil

@@ -27,8 +27,6 @@ func (c ControlServer) Test(ctx context.Context, r *pb.TestBackupRequest) (*pb.T
 	switch status.Code(err) {
 	case codes.Unavailable:
 		notes = append(notes, m.Other+" is unreachable, so the destination was not tested from there.")
-	case codes.Unimplemented:
-		return nil, refuse(fmt.Errorf("%s runs a version without backups: upgrade it first", m.Other))
 	case codes.OK:
 		if len(notes) == 0 { // otherwise, they are most likely the same
 			notes = other.GetNotes()

@@ -2,7 +2,6 @@ package databases
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"google.golang.org/grpc"
@@ -48,12 +47,9 @@ func route[In, Out any](ctx context.Context, r Router, in In, own func(context.C
 	return out, fromPeer(err)
 }
 
-// fromPeer rewords the errors that shimctl would attribute to this node.
+// fromPeer rewords the error that shimctl would attribute to this node.
 func fromPeer(err error) error {
-	switch s := status.Convert(err); s.Code() {
-	case codes.Unimplemented:
-		return errors.New("the other server's kineshim doesn't support this command: upgrade it first")
-	case codes.Unavailable:
+	if s := status.Convert(err); s.Code() == codes.Unavailable {
 		return fmt.Errorf("no response from the other server (%s), so the outcome is unknown: "+
 			"see shimctl status, and run this again", s.Message())
 	}

@@ -73,9 +73,7 @@ func TestRouter_StandbyForwardsDropOnce(t *testing.T) {
 	for fromPeer, want := range map[codes.Code]codes.Code{
 		codes.OK:                 codes.OK,
 		codes.FailedPrecondition: codes.FailedPrecondition,
-		// shimctl would attribute these two codes to the standby.
-		codes.Unavailable:   codes.Unknown,
-		codes.Unimplemented: codes.Unknown,
+		codes.Unavailable:        codes.Unknown, // shimctl would attribute it to the standby
 	} {
 		peer := &fakePeer{dropError: status.Error(fromPeer, "injected")}
 		_, err := newRouter(false, peer).Drop(t.Context(), &pb.DatabaseRequest{Name: "shop"})

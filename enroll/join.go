@@ -316,9 +316,6 @@ func (o Options) printJoinPlan(ctx context.Context, v join.Client, s nodeSetup, 
 	fmt.Fprintf(stdout, "Nothing has changed. %s would accept this machine in cluster %s. kineshim join would:\n",
 		a.Founder, v.Token.Cluster)
 	s.printConfigPlan(stdout)
-	if s.Text != nil && a.Settings == "" { // the first release doesn't send the settings in advance
-		fmt.Fprintf(stdout, "      (and the settings that both data nodes share, as %s has them)\n", a.Founder)
-	}
 	fmt.Fprintf(stdout, "  join as %s, Raft %s, peer %s, PostgreSQL %d at %s\n",
 		q.Name, q.Raft, q.Peer, q.PostgresMajor, q.Postgres)
 	fmt.Fprintf(stdout, "  keep its identity, its certificates and its data in %s\n"+

@@ -9,7 +9,6 @@ import (
 )
 
 // ExchangeSettings sends a request about the cluster settings to a voter, and returns its response.
-// The error is errors.ErrUnsupported if the voter's version has none.
 func (sc *SideChannel) ExchangeSettings(ctx context.Context, to record.Member, request []byte) ([]byte, error) {
 	address, ok := sc.voter.addressOf(to)
 	if !ok {

@@ -2,7 +2,6 @@ package raftwitness
 
 import (
 	"bytes"
-	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -37,7 +36,7 @@ func TestExchangeSettings_OnlyDataNodesMayCall(t *testing.T) {
 			t.Errorf("b to %s: %d bytes, %v", to, len(reply), err)
 		}
 	}
-	if _, err := exchange("a", "b"); !errors.Is(err, errors.ErrUnsupported) {
+	if _, err := exchange("a", "b"); err == nil {
 		t.Errorf("a to b: %v", err)
 	}
 	if _, err := exchange("w", "a"); err == nil || !strings.Contains(err.Error(), "only a data node") {

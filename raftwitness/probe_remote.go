@@ -61,8 +61,8 @@ func (pr *prober) linkProblem(caller string) (problem string) {
 	for _, m := range pr.voter.OtherVoters() {
 		matters := m.ServerID == caller || m.ServerID == string(leader)
 		if matters && pr.runsWithoutLink(m) {
-			return fmt.Sprintf("it is remote, and %s keeps no link to it: upgrade %[1]s to 0.6.0 or later. "+
-				"If it runs that already, check whether the router ends long connections", m.Name)
+			return fmt.Sprintf("it is remote, and %s keeps no link to it: "+
+				"check whether the router ends long connections", m.Name)
 		}
 
 		if err := pr.results.of(m.ServerID).failure(); err != nil && m.ServerID == caller {

@@ -3,7 +3,6 @@ package raftwitness
 import (
 	"cmp"
 	"context"
-	"errors"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -17,8 +16,6 @@ const (
 	// The backoff between attempts to open the link. Up to half is subtracted at random, because the
 	// sites of a shared witness lose their links at the same moment.
 	relinkMinDelay, relinkMaxDelay = 100 * time.Millisecond, time.Second
-	// relinkOlderDelay applies while the witness's version has no links.
-	relinkOlderDelay = 30 * time.Second
 )
 
 // isRemote reports whether this voter is a witness outside the site.
@@ -61,10 +58,7 @@ func (n *Node) keepLinkTo(ctx context.Context, witness record.Member) (address s
 
 		address, _ = n.addressOf(witness) // the dial fails without one
 		lasted, err := n.holdLink(ctx, witness, address)
-		switch {
-		case errors.Is(err, errors.ErrUnsupported):
-			n.awaitUpgrade(ctx, witness.ServerID)
-		case lasted > relinkMaxDelay && ctx.Err() == nil:
+		if lasted > relinkMaxDelay && ctx.Err() == nil {
 			delay = relinkMinDelay
 			if witness.Remote() && lines.Allow(time.Now(), "link", "").Due {
 				n.cfg.Log.Info("the link to the witness has ended; reconnecting", "error", err)
@@ -74,15 +68,6 @@ func (n *Node) keepLinkTo(ctx context.Context, witness record.Member) (address s
 		timers.Sleep(ctx, delay-rand.N(delay/2))
 	}
 	return cmp.Or(witness.Address, address)
-}
-
-// awaitUpgrade waits for relinkOlderDelay, or until the witness is replaced.
-func (n *Node) awaitUpgrade(ctx context.Context, witness string) {
-	for began := time.Now(); time.Since(began) < relinkOlderDelay && !n.replaced(witness); {
-		if !timers.Sleep(ctx, timers.Align(relinkMaxDelay)) {
-			return
-		}
-	}
 }
 
 // holdLink opens one link, and returns how long it lasted and why it ended. If none can be opened, the

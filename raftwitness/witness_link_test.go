@@ -131,7 +131,7 @@ func TestProbe_NamesAServerWithoutALink(t *testing.T) {
 		}
 
 		inLedBubble(t, 1, func(t *testing.T, b *bubble) {
-			shows := func() bool { return strings.Contains(b.node("b").Status().Probes["w"].Problem, "upgrade "+older) }
+			shows := func() bool { return strings.Contains(b.node("b").Status().Probes["w"].Problem, older+" keeps no link") }
 			b.within(15*time.Second, "the standby names "+older, shows)
 			b.throughout(20*time.Second, "the standby names "+older, shows)
 			if got := b.node(other(older)).SideChannel().AskWitnessAboutPeer(); got != transport.Heard {

@@ -148,18 +148,6 @@ func TestKernel_HostAddressStaysFirst(t *testing.T) {
 	}
 }
 
-// Releases up to 0.5.0 add an entry with the host's own address, which a killed process leaves behind.
-func TestKernel_OutlivesEntryOfOlderRelease(t *testing.T) {
-	s := newSegment(t, "a")
-	a := s.start("a", "node a")
-	a.status() // it has started
-	s.ip("a", "addr add 10.77.0.1 peer 10.77.0.50/32 dev eth0 noprefixroute valid_lft 2 preferred_lft 0")
-	s.serve("a", a)
-
-	testenv.Until(t, "the entry has expired", func() bool { return !strings.Contains(s.ip("a", "-4 addr"), "peer") })
-	s.awaitOrder("a")
-}
-
 // kernel returns a Kernel that changes the host's addresses, and the place of vip4 there.
 func (s *segmentNet) kernel(host string) (*Kernel, Place) {
 	s.t.Helper()

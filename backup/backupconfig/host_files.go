@@ -60,7 +60,7 @@ func SubmitHostFiles(ctx context.Context, conn grpc.ClientConnInterface) (hostfi
 	ctx, cancel := context.WithTimeout(ctx, submitTimeout)
 	defer cancel()
 	_, err = pb.NewHostFilesControlClient(conn).Submit(ctx, encode(&own))
-	if err != nil && status.Code(err) != codes.Unimplemented {
+	if err != nil {
 		return own, fmt.Errorf("submit configuration files for the backup: %s", status.Convert(err).Message())
 	}
 	return own, nil
@@ -95,8 +95,6 @@ func (h *HostFiles) Submit(ctx context.Context, in *pb.HostFiles) (*pb.SubmitHos
 		switch {
 		case err == nil:
 			c.Unshared = ""
-		case status.Code(err) == codes.Unimplemented:
-			c.Unshared = "it runs an older version of kineshim"
 		case len(own.Diff(c.Servers[h.Node])) > 0:
 			c.Unshared = status.Convert(err).Message()
 		}

@@ -4,11 +4,9 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"kineshim/internal/config"
 	"kineshim/internal/config/configcheck"
-	"kineshim/internal/config/settings"
 	"kineshim/postgres"
 	"kineshim/postgres/pgconf"
 )
@@ -92,38 +90,13 @@ func CheckLocaleChanges(
 	return all
 }
 
-// NewestForm returns what needs the latest format in the applications; the zero value if all releases read them.
-func NewestForm(cfg config.Node) settings.Form {
+// NewForm returns something in the applications that 0.7.0 refuses; "" if there is nothing.
+func NewForm(cfg config.Node) string {
 	if cfg.Applications.AutomaticTLS() {
-		return settings.Form{Name: "automatic TLS (which --accept-plain-text turns off)", Format: settings.Format080}
+		return "automatic TLS (which --accept-plain-text turns off)"
 	}
 	if slices.ContainsFunc(cfg.Applications.Databases, func(d config.Application) bool { return d.AllowBulkLoad }) {
-		return settings.Form{Name: "allow_bulk_load", Format: settings.Format080}
-	}
-	if name := formSince050(cfg); name != "" {
-		return settings.Form{Name: name, Format: settings.Format050}
-	}
-	return settings.Form{}
-}
-
-// formSince050 returns something in the applications that releases before 0.5.0 refuse; "" if there is nothing.
-func formSince050(cfg config.Node) string {
-	all := cfg.Applications.Databases
-	for i, d := range all {
-		switch {
-		case len(d.Extensions) > 0:
-			return "extensions"
-		case strings.Contains(d.Name+d.User, "-"):
-			return "names with hyphens"
-		case slices.ContainsFunc(all[:i], func(other config.Application) bool { return other.User == d.User }):
-			return "a user with several databases"
-		}
-	}
-	switch {
-	case len(all) == 0 && cfg.Applications.Enabled():
-		return "an empty list of databases"
-	case len(all) > 0 && postgres.NeededConnections(AllPostgres(all)) > postgres.MaxConnections(cfg.Postgres.Settings):
-		return "raising max_connections automatically"
+		return "allow_bulk_load"
 	}
 	return ""
 }

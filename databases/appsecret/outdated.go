@@ -12,8 +12,6 @@ import (
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	core "k8s.io/api/core/v1"
 
 	"kineshim/k3s/k3sdata"
@@ -46,9 +44,6 @@ func ReportOutdated(ctx context.Context, conn grpc.ClientConnInterface, out io.W
 func secretUpdates(ctx context.Context, conn grpc.ClientConnInterface) (commands string, err error) {
 	api := proto.NewDatabasesClient(conn)
 	databases, err := api.List(ctx, &proto.ListDatabasesRequest{})
-	if status.Code(err) == codes.Unimplemented { // that release has written no Secrets
-		return "", nil
-	}
 	if err != nil || len(databases.Databases) == 0 {
 		return "", err
 	}

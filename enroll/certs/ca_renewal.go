@@ -13,9 +13,6 @@ import (
 	"kineshim/internal/record"
 	"kineshim/internal/timers"
 	pb "kineshim/proto"
-
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 )
 
 // The cluster's certificate authority is renewed when an operator requests it, and whenever a data
@@ -217,9 +214,6 @@ func (r *Renewer) sendAuthority(ctx context.Context, m record.Member, next *pki.
 	ctx, cancel := context.WithTimeout(ctx, sendAuthorityTimeout)
 	defer cancel()
 	_, err = pb.NewAuthorityPeerClient(r.Peer).Take(ctx, &pb.TakeAuthorityRequest{Authority: b})
-	if status.Code(err) == codes.Unimplemented {
-		return errors.New("its version can't renew the cluster's certificate authority: upgrade it")
-	}
 	return err
 }
 

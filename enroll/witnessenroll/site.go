@@ -39,7 +39,7 @@ func (o Options) finish(ctx context.Context, s witnessSetup, cluster string, std
 
 	outcome, err := reload.RequestRescan(ctx, s.cfg.DataDir)
 	switch {
-	case errors.Is(err, reload.ErrNoService), errors.Is(err, reload.ErrNoRescan):
+	case errors.Is(err, reload.ErrNoService):
 		return false, nil
 	case err != nil:
 		return false, fmt.Errorf("add the cluster to the running witness: %w\nTo retry: raftwitness reload", err)

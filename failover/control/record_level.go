@@ -18,10 +18,6 @@ func (s Server) RaiseLevel(ctx context.Context, in *pb.RaiseLevelRequest) (*pb.R
 	n := s.Node
 	if otherLeads(ctx, n) {
 		r, err := n.Peer.RaiseLevel(ctx, in)
-		if status.Code(err) == codes.Unimplemented {
-			return &pb.RaiseLevelResponse{Reason: fmt.Sprintf("%s, the leader, runs an older version: upgrade it first",
-				n.Other)}, nil
-		}
 		if r.GetDone() {
 			awaitLevel(ctx, n, in.Level)
 		}

@@ -16,8 +16,6 @@ import (
 	pb "kineshim/proto"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 )
 
 func TestRaiseLevel_IsProposedOnce(t *testing.T) {
@@ -55,25 +53,6 @@ func TestRaiseLevel_IsProposedOnce(t *testing.T) {
 				t.Errorf("proposed %+v", proposed[0])
 			}
 		})
-	}
-}
-
-// olderPeer is a data node with the first released version.
-type olderPeer struct{ pb.PeerClient }
-
-func (olderPeer) RaiseLevel(
-	context.Context, *pb.RaiseLevelRequest, ...grpc.CallOption,
-) (*pb.RaiseLevelResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "unknown method RaiseLevel")
-}
-
-func TestRaiseLevel_OlderLeaderMustBeUpgradedFirst(t *testing.T) {
-	f := nodetest.New("a", recordtest.Paired())
-	f.Store.Lead("b")
-	f.Node.Peer = olderPeer{}
-	r, err := Server{Node: f.Node}.RaiseLevel(t.Context(), &pb.RaiseLevelRequest{Level: 2, Operator: "alice"})
-	if err != nil || r.Done || !strings.Contains(r.Reason, "b, the leader, runs an older version") {
-		t.Errorf("%+v, %v", r, err)
 	}
 }
 

@@ -1,9 +1,6 @@
 package control
 
 import (
-	"fmt"
-
-	"kineshim/failover/datanode"
 	"kineshim/internal/cli/witnesspipe"
 	"kineshim/internal/record"
 	pb "kineshim/proto"
@@ -15,7 +12,7 @@ func becomesRemote(old record.Member, q *pb.ReplaceRequest) bool {
 }
 
 // placementRefusal returns why the member's successor can't be where the request puts it; "" if it can.
-func placementRefusal(v *datanode.View, old record.Member, q *pb.ReplaceRequest) string {
+func placementRefusal(old record.Member, q *pb.ReplaceRequest) string {
 	remote := becomesRemote(old, q)
 	moves := remote != old.Remote()
 	tokenFindsAddress := !remote && q.NoFile
@@ -27,17 +24,6 @@ func placementRefusal(v *datanode.View, old record.Member, q *pb.ReplaceRequest)
 		return "the witness moves, so add its new address: --raft HOST[:PORT]"
 	case !remote:
 		return ""
-	}
-
-	// A lost server's successor is checked when it joins.
-	other, _ := v.In.Record.Member(v.Other)
-	switch {
-	case other.Lost:
-	case v.Peer.Last == nil:
-		return v.Other + " has not reported its version yet: see shimctl status, and run this again"
-	case !v.Peer.Last.SupportsRemoteWitness:
-		return fmt.Sprintf("a remote witness needs 0.6.0 or later on both servers: upgrade %s first, "+
-			"or use a witness on site (--on-site)", v.Other)
 	}
 
 	address := old.Address

@@ -13,19 +13,18 @@ import (
 func TestReplace_Placement(t *testing.T) {
 	type request = pb.ReplaceRequest
 	for name, tc := range map[string]struct {
-		q                              *request
-		wasRemote, oldPeer, wantRemote bool
-		refusal                        string
+		q                     *request
+		wasRemote, wantRemote bool
+		refusal               string
 	}{
-		"stays on site":       {q: &request{}, oldPeer: true},
+		"stays on site":       {q: &request{}},
 		"stays remote":        {q: &request{}, wasRemote: true, wantRemote: true},
 		"to another host":     {q: &request{Address: "hq:1"}, wasRemote: true, wantRemote: true},
 		"out":                 {q: &request{Remote: true, Address: "hq:1"}, wantRemote: true},
 		"out, to nowhere":     {q: &request{Remote: true}, refusal: "--raft"},
-		"out, with old peer":  {q: &request{Remote: true, Address: "hq:1"}, oldPeer: true, refusal: "upgrade b"},
 		"a user for a host":   {q: &request{Address: "me@hq:1"}, wasRemote: true, refusal: "not HOST"},
 		"remote with a token": {q: &request{NoFile: true}, wasRemote: true, refusal: "| ssh vps sudo"},
-		"back with a token":   {q: &request{OnSite: true, NoFile: true}, wasRemote: true, oldPeer: true},
+		"back with a token":   {q: &request{OnSite: true, NoFile: true}, wasRemote: true},
 		"back, to nowhere":    {q: &request{OnSite: true}, wasRemote: true, refusal: "--raft"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -35,7 +34,6 @@ func TestReplace_Placement(t *testing.T) {
 				w.ServerID, w.Address = "w-"+record.RemoteMark+"1", "vps:443"
 			}
 			f, s := replacer(t, before)
-			f.S.Peer.Last = &pb.NodeState{Node: "b", SupportsRemoteWitness: !tc.oldPeer}
 
 			tc.q.Node = "w"
 			r, err := s.Replace(t.Context(), tc.q)

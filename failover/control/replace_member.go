@@ -44,8 +44,6 @@ func (s Server) Replace(ctx context.Context, in *pb.ReplaceRequest) (*pb.Replace
 	}
 	r, err := n.Peer.Replace(ctx, in)
 	switch code := status.Code(err); {
-	case code == codes.Unimplemented:
-		return &pb.ReplaceResponse{Reason: n.Other + " runs a version before 0.3.0: run this on " + n.Other}, nil
 	case code == codes.Unavailable && (in.Check || notSent(err)):
 		return &pb.ReplaceResponse{Reason: fmt.Sprintf("%s is not the primary, and can't reach %s (%s). "+
 			"Run this on %[2]s, or see shimctl status", n.Self, n.Other, status.Convert(err).Message())}, nil
@@ -160,7 +158,7 @@ func mayReplace(n *datanode.Node, q *pb.ReplaceRequest) *pb.ReplaceResponse {
 			third, q.Node, n.Self, third, third)
 	}
 
-	r.Remote, r.Reason = becomesRemote(m, q), placementRefusal(v, m, q)
+	r.Remote, r.Reason = becomesRemote(m, q), placementRefusal(m, q)
 	r.Done = r.Reason == ""
 	return r
 }

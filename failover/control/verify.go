@@ -3,11 +3,9 @@ package control
 import (
 	"context"
 	"errors"
-	"io"
 	"sync"
 	"time"
 
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"kineshim/failover/datanode"
@@ -115,8 +113,5 @@ func verifyOther(
 		}
 	}
 	why := "it can't be reached: " + status.Convert(err).Message()
-	if status.Code(err) == codes.Unimplemented || errors.Is(err, io.EOF) {
-		why = "its version can't verify data: upgrade it"
-	}
 	return send(&pb.VerifyResponse{Node: n.Other, Result: pb.VerifyUnknown, Reason: why})
 }

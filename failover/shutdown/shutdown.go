@@ -212,11 +212,7 @@ func (s ControlServer) Shutdown(ctx context.Context, r *pb.ShutdownRequest) (*pb
 		return nil, status.Errorf(codes.InvalidArgument, "the duration must be between %v and %v", MinDuration, MaxDuration)
 	}
 	own := &pb.ShutdownState{StartsInMs: r.GetForMs(), Operator: r.GetOperator()}
-	// After any other error, the node is down, or learns of the shutdown in the next exchange.
-	if _, err := c.exchange(ctx, own); status.Code(err) == codes.Unimplemented {
-		return nil, status.Error(codes.PermissionDenied, "the other server's kineshim is too old for this command, "+
-			"so nothing was stopped. Upgrade it, or run systemctl stop kineshim on the standby and then on the primary")
-	}
+	_, _ = c.exchange(ctx, own) // on failure, the node is down, or learns of the shutdown in the next exchange
 	c.begin(own)
 	return &pb.ShutdownResponse{}, nil
 }

@@ -106,11 +106,9 @@ func TestCoordinator_LimitsWaitForOtherNode(t *testing.T) {
 }
 
 func TestCoordinator_DoesNotBegin(t *testing.T) {
-	c := newCoordinator("primary", func(context.Context, *pb.ShutdownState) (*pb.ShutdownState, error) {
-		return nil, status.Error(codes.Unimplemented, "unknown service")
-	})
+	c := newCoordinator("primary", nil)
 	for d, want := range map[time.Duration]string{
-		time.Minute: "too old", 0: "started again", -time.Minute: "between", MaxDuration + time.Second: "between",
+		0: "started again", -time.Minute: "between", MaxDuration + time.Second: "between",
 	} {
 		if err := request(c, d); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("for %v: got %v, want %q", d, err, want)

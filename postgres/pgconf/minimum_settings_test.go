@@ -102,18 +102,15 @@ func TestMinimums_DefaultsMatchServer(t *testing.T) {
 	}
 }
 
-func TestMinimums_WALSendersStayWhileTheFirstReleaseMayRun(t *testing.T) {
+func TestMinimums_WALSendersGrowWithTheApplications(t *testing.T) {
 	ctx := Context(t)
-	for keep, want := range map[bool]string{true: "10", false: "11"} {
-		n := NewNode(t, testenv.Port(t), 1, func(c *postgres.Config) {
-			for _, name := range []string{"a", "b", "c", "d"} {
-				c.Applications = append(c.Applications, postgres.Application{Database: name, User: name, Connections: 1})
-			}
-		}).WithData(ctx)
-		n.Conf.KeepWALSenders = func() bool { return keep }
-		n.StartPrimary(ctx, 1)
-		if got := n.Value(ctx, "SHOW max_wal_senders"); got != want {
-			t.Errorf("keep %t: got %s, want %s", keep, got, want)
+	n := NewNode(t, testenv.Port(t), 1, func(c *postgres.Config) {
+		for _, name := range []string{"a", "b", "c", "d"} {
+			c.Applications = append(c.Applications, postgres.Application{Database: name, User: name, Connections: 1})
 		}
+	}).WithData(ctx)
+	n.StartPrimary(ctx, 1)
+	if got := n.Value(ctx, "SHOW max_wal_senders"); got != "11" {
+		t.Errorf("max_wal_senders = %s; want 11", got)
 	}
 }

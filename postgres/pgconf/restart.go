@@ -22,14 +22,7 @@ func (w *Writer) startupSettings(m postgres.Minimums) *startupSettings {
 }
 
 // needed returns the data's minimums, raised to what the applications need.
-func (w *Writer) needed() postgres.Minimums {
-	m := w.minimums.With(w.Applications())
-	unraised := w.minimums.With(nil).MaxWALSenders
-	if m.MaxWALSenders > unraised && w.KeepWALSenders != nil && w.KeepWALSenders() {
-		m.MaxWALSenders = unraised
-	}
-	return m
-}
+func (w *Writer) needed() postgres.Minimums { return w.minimums.With(w.Applications()) }
 
 // SplitLibraries returns the items of shared_preload_libraries.
 func SplitLibraries(list string) []string {

@@ -25,10 +25,6 @@ import (
 
 // Writer writes PostgreSQL's configuration files.
 type Writer struct {
-	// KeepWALSenders reports whether a member may run 0.1.0, which can't open data with a higher max_wal_senders.
-	// It may be nil, and must be set before the first start.
-	KeepWALSenders func() bool
-
 	cfg    *postgres.Config
 	log    *slog.Logger
 	dir    *statedir.Dir

@@ -145,9 +145,6 @@ func (f *Bootstrap) Admit(q Request, key []byte, from string, now time.Time) (jo
 			"a newer one has replaced it, or it is for another cluster. To get a new one, run on %s: kineshim token",
 			f.Cluster, f.Founder.Name)
 	}
-	if err := checkRemoteSupport(q, f.Peers()); err != nil {
-		return joiner, false, err
-	}
 
 	inv := &f.Invitations[i]
 	if g := inv.Joiner; g != nil {

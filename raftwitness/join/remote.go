@@ -1,7 +1,6 @@
 package join
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 
@@ -41,13 +40,4 @@ func (f *Bootstrap) RemoteWitness() string {
 		}
 	}
 	return ""
-}
-
-// checkRemoteSupport refuses a server that would never open a link to the cluster's remote witness.
-func checkRemoteSupport(q Request, members []member.Peer) error {
-	if !q.SupportsRemoteWitness && slices.ContainsFunc(members, member.Peer.Remote) {
-		return errors.New("this cluster has a remote witness, which needs kineshim 0.6.0 or later on both servers: " +
-			"upgrade this machine, and run the same command again")
-	}
-	return nil
 }

@@ -1,7 +1,6 @@
 package join
 
 import (
-	"strings"
 	"testing"
 )
 
@@ -21,16 +20,12 @@ func TestReserveRemoteWitness_WaitsOnlyForNewServer(t *testing.T) {
 		return err
 	}
 	for _, secret := range [][]byte{nil, witness.Secret[:]} {
-		if admit(Request{Secret: secret, Name: "w", Raft: "vps:2384", SupportsRemoteWitness: true}) == nil {
+		if admit(Request{Secret: secret, Name: "w", Raft: "vps:2384"}) == nil {
 			t.Errorf("the secret %x got the reserved place", secret)
 		}
 	}
 
 	q := dataRequest(data, "b", "10.0.0.2")
-	if err := admit(q); err == nil || !strings.Contains(err.Error(), "upgrade this machine") {
-		t.Errorf("an older server got %v; want a refusal", err)
-	}
-	q.SupportsRemoteWitness = true
 	if err := admit(q); err != nil || !f.Complete() {
 		t.Fatalf("Admit() = %v, with %v missing; want a complete cluster", err, f.Missing())
 	}

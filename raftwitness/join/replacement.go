@@ -158,9 +158,6 @@ func (r *Replacements) answer(ctx context.Context, q Request, from string, now t
 		a.Expected = &expected
 		return a, nil
 	}
-	if err := checkRemoteSupport(q, view.Members); err != nil {
-		return Answer{}, err
-	}
 	if err := checkWordSize(q.Bits, view.Build.Bits); err != nil {
 		return Answer{}, err
 	}

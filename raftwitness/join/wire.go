@@ -40,7 +40,7 @@ type Request struct {
 	Dry bool `json:"dry,omitempty"`
 	// DialBack asks the server to try a connection to Raft, in a dry request.
 	DialBack bool `json:"dialBack,omitempty"`
-	// SupportsRemoteWitness is false before 0.6.0.
+	// SupportsRemoteWitness is always true. 0.7.0 refuses a request without it.
 	SupportsRemoteWitness bool `json:"supportsRemoteWitness,omitempty"`
 }
 

@@ -1,10 +1,8 @@
 package transport
 
 import (
-	"errors"
 	"net"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -133,42 +131,4 @@ func TestDepart_TimesOut(t *testing.T) {
 	}
 	w.Close()
 	testenv.Until(t, "nobody waits for the voter any more", func() bool { return greeted(w.cfg.Listener) == 0 })
-}
-
-// A voter of an older version treats the message as Connect, and waits for Raft's requests.
-func TestOlderVoterDoesNotAcknowledgeADeparture(t *testing.T) {
-	ids, _ := listening(t)
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer ln.Close()
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	wg.Go(func() {
-		c, err := ln.Accept()
-		if err != nil {
-			return
-		}
-		defer c.Close()
-		var h struct { // as it was
-			Cluster, From, To string
-			Promise           time.Duration
-		}
-		if readFrame(c, &h) == nil {
-			writeFrame(c, struct {
-				Error string `json:"error,omitempty"`
-			}{})
-		}
-		var b [1]byte
-		if n, err := c.Read(b[:]); n != 0 || err == nil {
-			t.Error("it is sent more than a hello")
-		}
-	})
-	old := votertest.Peer(t, ids["a"], "w")
-	old.Raft = ln.Addr().String()
-	if err := Depart(votertest.Timeout(t, votertest.Patience), nil, ids["a"], old, 7); !errors.Is(err,
-		errDepartUnsupported) {
-		t.Error(err)
-	}
 }

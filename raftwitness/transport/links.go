@@ -72,7 +72,7 @@ func (g *Group) Link(server string) *link.Link {
 }
 
 // DialLink opens a link to the witness. The caller must then call serve, which returns when the link
-// ends or ctx is done. The error is errors.ErrUnsupported if the witness's version has no links.
+// ends or ctx is done.
 func (g *Group) DialLink(ctx context.Context, server, address string) (serve func() error, err error) {
 	c, err := g.cfg.Dial(address, helloTimeout)
 	if err != nil {
@@ -81,12 +81,8 @@ func (g *Group) DialLink(ctx context.Context, server, address string) (serve fun
 
 	c.SetDeadline(time.Now().Add(helloTimeout))
 	r, err := g.call(c, server, address, OpenLink{})
-	switch {
-	case err != nil:
-	case r.Server != server:
+	if err == nil && r.Server != server {
 		err = fmt.Errorf("expected %s at %s, but %q answers", server, address, r.Server)
-	case !r.Link:
-		err = errors.ErrUnsupported
 	}
 	if err != nil {
 		c.Close()

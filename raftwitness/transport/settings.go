@@ -22,7 +22,7 @@ const (
 )
 
 // ExchangeSettings sends the request to the server, which must have the role, and returns its
-// response. The error is errors.ErrUnsupported if the server's version has no cluster settings.
+// response.
 func (g *Group) ExchangeSettings(
 	ctx context.Context, server string, role pki.Role, address string, request []byte,
 ) ([]byte, error) {
@@ -44,8 +44,6 @@ func (g *Group) ExchangeSettings(
 		return nil, err
 	case r.Server != server || r.Role != role:
 		return nil, fmt.Errorf("expected %s at %s, but %q answers", server, address, r.Server)
-	case !r.Settings:
-		return nil, errors.ErrUnsupported
 	}
 	if err := writePayload(c, request); err != nil {
 		return nil, err

@@ -86,9 +86,6 @@ func (c *Checker) check(ctx context.Context) (_ health.Condition, pause time.Dur
 	ports := slices.AppendSeq(slices.Clone(webPorts), maps.Keys(keys))
 	slices.Sort(ports)
 	here, err := c.Peer.Probe(ctx, &pb.ProbePortsRequest{Ports: slices.Compact(ports)})
-	if status.Code(err) == codes.Unimplemented {
-		return health.NotSupported(health.PortBlocked, cfg.Name), checkEvery
-	}
 	var there []portState
 	if err == nil {
 		there, err = c.probeOther(ctx, here.GetFiltered())

@@ -11,7 +11,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	pb "kineshim/proto"
-	"kineshim/vip/apibalancer"
 )
 
 type peerAnswer struct {
@@ -39,8 +38,6 @@ func TestCounter_AddsUpBothNodes(t *testing.T) {
 		{"both run", peerAnswer{report: &pb.WatchCountsResponse{Addresses: []string{"198.51.100.2", "203.0.113.2"},
 			Streams: map[string]uint32{"127.0.0.1": 36, "198.51.100.9": 2}}}, []int{56, 56, 3}},
 		{"the other is stopped", peerAnswer{err: status.Error(codes.Unavailable, "")}, []int{56, 20, 1}},
-		{"the other is older", peerAnswer{err: status.Error(codes.Unimplemented, "")},
-			slices.Repeat([]int{apibalancer.Unknown}, 3)},
 	} {
 		*peer = step.answer
 		if got := c.Count(t.Context(), servers); !slices.Equal(got, step.want) {

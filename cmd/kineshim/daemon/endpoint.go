@@ -45,7 +45,6 @@ func (n *node) startEndpoint(context.Context) (stop func() error, err error) {
 		return nil, err
 	}
 	n.peer = peer
-	n.pg.Conf.KeepWALSenders = n.admitsFirstRelease
 	if err := n.buildEndpoint(peer); err != nil {
 		return nil, errors.Join(err, peer.Close())
 	}
@@ -175,10 +174,4 @@ func (n *node) dialPeer() (*grpc.ClientConn, error) {
 		// A dynamic window would cost a ping for nearly every response.
 		grpc.WithStaticStreamWindowSize(peerWindow), grpc.WithStaticConnWindowSize(peerWindow))
 	return grpc.NewClient("passthrough:///"+n.cfg.Members[n.cfg.Other()].Peer, options...)
-}
-
-// admitsFirstRelease reports whether the record's level may still allow a member to run 0.1.0.
-func (n *node) admitsFirstRelease() bool {
-	rec, err := n.raft.LastRecord()
-	return err != nil || rec.Initialized() && rec.Level() == 1
 }

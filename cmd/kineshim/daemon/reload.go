@@ -58,9 +58,9 @@ func (n *node) openConfig(file config.Node) {
 		Store: store, Apply: n.config.Refresh, Warnings: n.settingsWarnings,
 		Provided:      func() []string { return applications.Provided(n.config.Current()) },
 		FileHasAlarms: func() bool { return settings.Overridable(n.config.File().Alarms) },
-		NewestForm: func(s settings.Snapshot) settings.Form {
+		NewForm: func(s settings.Snapshot) string {
 			cfg, _ := s.Override(n.config.File()) // sections that don't fit are refused or reported elsewhere
-			return applications.NewestForm(cfg)
+			return applications.NewForm(cfg)
 		},
 		Name: file.Name, Primary: n.primaryVersion, Check: n.checkSettings,
 	}

@@ -9,7 +9,6 @@ import (
 	"kineshim/internal/cli/termsafe"
 	"kineshim/internal/cli/witnesspipe"
 	"kineshim/internal/process/service"
-	"kineshim/internal/record"
 	"kineshim/proto"
 )
 
@@ -30,18 +29,6 @@ func (r *replacement) checkWitnessFlags(a *command.App) error {
 		r.address = address
 	} else if r.remote { // on site, the primary decides: a link-local address is possible there
 		return exitcode.Errorf(exitcode.Usage, "--raft: %v", err)
-	}
-	return nil
-}
-
-// checkStaysRemote refuses a primary that ignores the placement, and would enroll a witness on site.
-func (r *replacement) checkStaysRemote(st *proto.StatusResponse, p *proto.ReplaceResponse) error {
-	// The status of an older server doesn't say that the witness is remote, but the server ID does.
-	old := record.Member{Name: r.node, Role: record.Role(p.GetRole()), ServerID: p.GetOldServerId()}
-	wantsRemote := r.remote || (old.Remote() && !r.onSite)
-	if wantsRemote && !p.GetRemote() {
-		return exitcode.Errorf(exitcode.Unsafe, "nothing has changed: a remote witness needs 0.6.0 or later on both "+
-			"servers: upgrade %s first, or use a witness on site (--on-site)", st.GetPrimary())
 	}
 	return nil
 }

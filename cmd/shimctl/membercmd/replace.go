@@ -179,13 +179,6 @@ func replaceMember(ctx context.Context, a *command.App, r replacement) error {
 	if err != nil {
 		return err
 	}
-	if r.out == "" && !resp.GetIssuesTokens() {
-		return exitcode.Errorf(exitcode.Unsafe,
-			"the primary runs a version before 0.3.0, which issues no tokens: use --out FILE")
-	}
-	if err := r.checkStaysRemote(n.Status, resp); err != nil {
-		return err
-	}
 
 	if err := join.LocalNames().CheckResolvable(ctx, r.address); err != nil {
 		fmt.Fprintf(a.Stderr, "warning: --raft: %v\n", err)
@@ -306,15 +299,6 @@ func renderEnrollment(r replacement, p *proto.ReplaceResponse) (string, error) {
 		fmt.Fprintf(&b, "\n%s %s:\n\n  %s join %s\n  systemctl restart %[3]s\n\n"+
 			"Delete the file afterwards, even if you didn't use it: it contains private keys.\n",
 			withFile, r.out, program, filepath.Base(r.out))
-	}
-	switch {
-	case r.address == "" || p.GetIssuesTokens(): // such a primary follows the member by itself
-	case p.GetRole() == proto.WitnessRole:
-		fmt.Fprintf(&b, "Add members.%s.raft: %s to the configuration of both data nodes when convenient. "+
-			"They already use the new address.\n", r.node, r.address)
-	default:
-		fmt.Fprintf(&b, "Add its three new addresses under members.%s to the configuration of the other data node, "+
-			"and restart that node when convenient.\n", r.node)
 	}
 	if p.GetRole() != proto.WitnessRole {
 		b.WriteString("A new machine needs more steps after the join, such as mounting the backup's directory and\n" +

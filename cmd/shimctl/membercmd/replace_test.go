@@ -40,7 +40,7 @@ func TestWitnessReplace_WritesEnrollmentAndNextSteps(t *testing.T) {
 		exitcode.OK,
 		"w gets a new identity in place of w-1.", "will switch to solo mode first",
 		"w is now w-2. w-1 is no longer valid.", "raftwitness join w.json",
-		"systemctl restart raftwitness", "members.w.raft: 10.0.0.9:7100")
+		"systemctl restart raftwitness")
 	b, err := os.ReadFile(out)
 	st, serr := os.Stat(out)
 	if err != nil || serr != nil || string(b) != "the enrolment" || st.Mode().Perm() != 0o600 {
@@ -93,12 +93,6 @@ func TestNodeReplace_LiveNodeRequiresYes(t *testing.T) {
 
 func TestWitnessReplace_PrintsToken(t *testing.T) {
 	t.Chdir(t.TempDir())
-	var asked []*proto.ReplaceRequest
-	shimctl.Invoke(t, []string{Serve(t, replacing(&asked))}, "", "witness", "replace").Expect(t,
-		exitcode.Unsafe, "stderr: issues no tokens: use --out")
-	if len(asked) != 1 {
-		t.Errorf("a primary without tokens has replaced the witness: %v", asked)
-	}
 	token := join.Token{Cluster: "0123456789abcdef", Role: record.Witness, Replaces: "w", Addresses: []string{"a:1"}}
 	s := []string{Serve(t, &FakeNode{OnStatus: Always(Paired()),
 		OnReplace: func(*proto.ReplaceRequest) *proto.ReplaceResponse {

@@ -178,9 +178,6 @@ func restartBlockers(st *proto.StatusResponse, u upgrade) []string {
 	if err := u.checkDistance(st); err != nil {
 		return []string{err.Error()}
 	}
-	if why, decided := remoteWitnessBlockers(st, u); decided {
-		return why
-	}
 
 	var why []string
 	for _, n := range st.GetNodes() {

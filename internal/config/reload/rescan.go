@@ -2,15 +2,10 @@ package reload
 
 import (
 	"context"
-	"errors"
-	"io"
 )
 
-// rescanRequest has the length of reloadRequest, so a daemon that doesn't know it hangs up at once.
+// rescanRequest has the length of reloadRequest, because the daemon reads that many bytes.
 const rescanRequest = "rescan\n"
-
-// ErrNoRescan means that the running service needs a restart to notice changes in its data directory.
-var ErrNoRescan = errors.New("the running service is version 0.5.0 or older: restart it")
 
 // Outcome is the result of a reload or a rescan.
 type Outcome struct {
@@ -42,9 +37,5 @@ func RequestRescan(ctx context.Context, dataDir string) (Outcome, error) {
 		return Outcome{}, err
 	}
 
-	result, err := exchange(ctx, c, rescanRequest)
-	if errors.Is(err, io.EOF) {
-		err = ErrNoRescan
-	}
-	return result, err
+	return exchange(ctx, c, rescanRequest)
 }

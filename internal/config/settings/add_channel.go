@@ -55,7 +55,7 @@ func (s *Server) checkOverridesNoAlarms(stored Snapshot, others []exchanged) err
 
 	inFile := map[string]*bool{s.Name: s.fileHasAlarms()}
 	for _, o := range others {
-		if o.err != nil && !o.tooOld() {
+		if o.err != nil {
 			return fmt.Errorf("%s is unreachable, and this could override alarms in its configuration file.\n"+
 				"Try again when it is back, or %s", o.member.Name, setAll)
 		}
@@ -63,11 +63,7 @@ func (s *Server) checkOverridesNoAlarms(stored Snapshot, others []exchanged) err
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(inFile)) {
-		if inFile[name] == nil {
-			return fmt.Errorf("%s runs an older version, and this could override alarms in its configuration file.\n"+
-				"Upgrade it first, or %s", name, setAll)
-		}
-		if *inFile[name] {
+		if hasAlarms := inFile[name]; hasAlarms == nil || *hasAlarms {
 			return fmt.Errorf("this would override the alarms in the configuration file of %s.\n"+
 				"First copy that section, without command, into the cluster settings: shimctl config edit", name)
 		}

@@ -55,9 +55,9 @@ func TestAddChannel_NeverReplacesOne(t *testing.T) {
 
 func TestAddChannel_RefusesIfAFileMayHaveAlarms(t *testing.T) {
 	for refusal, prepare := range map[string]func(*testMember){
-		"would override":   func(m *testMember) { m.FileHasAlarms = func() bool { return true } },
-		"an older version": func(m *testMember) { m.FileHasAlarms = nil },
-		"is unreachable":   func(m *testMember) { m.down = true },
+		"would override": func(m *testMember) { m.FileHasAlarms = func() bool { return true } },
+		"the alarms in":  func(m *testMember) { m.FileHasAlarms = nil },
+		"is unreachable": func(m *testMember) { m.down = true },
 	} {
 		for _, name := range []string{"b", "w"} {
 			s := newSite(t)

@@ -191,7 +191,7 @@ func (s *Server) proposeToOther(ctx context.Context, request message, primary, r
 		return false, nil
 	}
 	other := voters[i]
-	if last := s.peer(other); last.err != nil && !last.tooOld() && !primary {
+	if last := s.peer(other); last.err != nil && !primary {
 		return false, unchanged(fmt.Errorf("%s is not the primary, and can't reach %s: see shimctl status", s.Name,
 			other.Name))
 	}
@@ -200,11 +200,7 @@ func (s *Server) proposeToOther(ctx context.Context, request message, primary, r
 	}
 
 	p := s.exchange(ctx, other, request)
-	onlyUnsets := len(Snapshot{}.with(request.Proposal).Names()) == 0
 	switch {
-	case p.tooOld() && !(primary && onlyUnsets): // it would drop the settings when it takes over
-		return false, unchanged(fmt.Errorf(
-			"%s runs a version without cluster settings: upgrade it to 0.3.0 or later first", other.Name))
 	case p.reply.Error != "":
 		return false, unchanged(errors.New(p.reply.Error))
 	case p.err != nil && request.Commit:
@@ -268,7 +264,7 @@ func (s *Server) outcome(others []exchanged) []string {
 	for _, o := range others {
 		m, p := o.member, o.peer
 		lines := []string{"unreachable; it gets the settings when it is back"}
-		if p.err == nil || p.tooOld() {
+		if p.err == nil {
 			lines = orUpToDate(s.problems(m, p))
 		}
 		all = append(all, prefixed(m.Name, lines)...)

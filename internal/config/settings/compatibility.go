@@ -9,38 +9,15 @@ import (
 	"kineshim/internal/record"
 )
 
-// These are the values of message.Format, named after the release that introduced them.
-const (
-	// Format050 has added forms of the applications, and message.Provided.
-	Format050 = 1
-	// Format080 has added forms of the applications.
-	Format080 = 2
-
-	format = Format080
-)
-
-// Form is something in the applications that only servers with that format, or a later one, can read.
-type Form struct {
-	Name   string
-	Format int
-}
-
-func (s *Server) newestForm(in Snapshot) Form {
-	if s.NewestForm == nil || !in.Has(config.ApplicationsSection) {
-		return Form{}
-	}
-	return s.NewestForm(in)
-}
+// format is this version's message.Format. 0.7.0 sends 1, and can't read some forms of the applications.
+const format = 2
 
 // newForm returns what a server of that format can't read in the settings; "" if there is nothing.
 func (s *Server) newForm(in Snapshot, theirFormat int) string {
-	if theirFormat >= format {
+	if theirFormat >= format || s.NewForm == nil || !in.Has(config.ApplicationsSection) {
 		return ""
 	}
-	if form := s.newestForm(in); form.Format > theirFormat {
-		return form.Name
-	}
-	return ""
+	return s.NewForm(in)
 }
 
 // checkSupported refuses a proposal unless the other server is known to read it. If that is unreachable, it is
@@ -51,14 +28,13 @@ func (s *Server) checkSupported(proposal map[string]section, other record.Member
 	}
 	stored := s.Store.Snapshot()
 	p := s.peer(other)
-	proposed := stored.with(proposal)
-	form := s.newForm(proposed, p.format)
+	form := s.newForm(stored.with(proposal), p.format)
 	switch {
 	case form == "":
 		return nil
-	case p.err == nil || p.tooOld():
+	case p.err == nil:
 		return fmt.Errorf("the version on %s doesn't support %s: upgrade it first", other.Name, form)
-	case restored || s.newestForm(stored).Format >= s.newestForm(proposed).Format:
+	case restored || s.newForm(stored, p.format) != "":
 		return nil
 	default:
 		return fmt.Errorf("%s is unreachable, and its version may not support %s: start or replace it first",

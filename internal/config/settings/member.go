@@ -19,7 +19,7 @@ type message struct {
 	Format int `json:"format,omitempty"`
 	// Provided is the result of Member.Provided.
 	Provided []string `json:"provided,omitempty"`
-	// FileHasAlarms, in a reply, is the result of Member.FileHasAlarms; nil from 0.5.0 and earlier.
+	// FileHasAlarms, in a reply, is the result of Member.FileHasAlarms; nil if that is unknown.
 	FileHasAlarms *bool `json:"fileHasAlarms,omitempty"`
 	// Proposal asks a data node to validate these sections. With Commit, it must be the primary, and
 	// store them.

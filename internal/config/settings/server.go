@@ -3,7 +3,6 @@ package settings
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"reflect"
@@ -32,8 +31,7 @@ const (
 type Network interface {
 	// OtherVoters returns the members besides this one.
 	OtherVoters() []record.Member
-	// ExchangeSettings sends a request to exactly that member. The error is errors.ErrUnsupported if
-	// its version has no cluster settings.
+	// ExchangeSettings sends a request to exactly that member.
 	ExchangeSettings(ctx context.Context, to record.Member, request []byte) ([]byte, error)
 }
 
@@ -47,8 +45,8 @@ type Server struct {
 	Primary func() (Version, bool)
 	// Check returns why the settings, in which these sections have changed, don't suit this machine.
 	Check func(ctx context.Context, proposed Snapshot, changed []string) error
-	// NewestForm, if not nil, returns what needs the latest format in the applications.
-	NewestForm func(Snapshot) Form
+	// NewForm, if not nil, returns what the previous release can't read in the applications, or "".
+	NewForm func(Snapshot) string
 
 	changing sync.Mutex // held during a Change
 	checking sync.Mutex // held while a proposal's files are on the disk
@@ -67,8 +65,6 @@ type peer struct {
 	// format is that of its last reply, even if it has been unreachable since.
 	format int
 }
-
-func (p peer) tooOld() bool { return errors.Is(p.err, errors.ErrUnsupported) }
 
 // Run keeps the members' settings equal until ctx is canceled.
 func (s *Server) Run(ctx context.Context) {
@@ -100,7 +96,7 @@ func (s *Server) sync(ctx context.Context, all bool) []exchanged {
 	for i, m := range voters {
 		p := s.peer(m)
 		results[i] = exchanged{m, p}
-		unreachable := p.err != nil && !p.tooOld()
+		unreachable := p.err != nil
 		if all || unreachable || time.Since(p.at) >= pollEvery || !reflect.DeepEqual(p.sent, s.describe(m)) {
 			wg.Go(func() { results[i].peer = s.syncWith(ctx, m) })
 		}
@@ -155,7 +151,7 @@ func (s *Server) exchange(ctx context.Context, m record.Member, request message)
 	}
 	p.reply.Sections = nil
 	p.format = p.reply.Format
-	if err != nil && !p.tooOld() {
+	if err != nil {
 		p.format = s.peer(m).format
 	}
 	s.mu.Lock()
@@ -198,7 +194,7 @@ func (s *Server) Conditions() []health.Condition {
 	own := s.Warnings()
 	var others []health.Condition
 	for _, m := range s.Network.OtherVoters() {
-		if p := s.peer(m); !p.at.IsZero() && (p.err == nil || p.tooOld()) {
+		if p := s.peer(m); !p.at.IsZero() && p.err == nil {
 			others = append(others, health.Settings(m.Name, prefixed(m.Name, s.problems(m, p))))
 			if m.Role == record.Data {
 				own = append(own, lacking(s.provided(), p.reply.Provided, m.Name)...)
@@ -211,16 +207,10 @@ func (s *Server) Conditions() []health.Condition {
 // problems returns how a member that has answered differs from this node, and its warnings.
 func (s *Server) problems(m record.Member, p peer) (all []string) {
 	ours := s.sharedWith(m)
-	if p.tooOld() {
-		if names := ours.Names(); len(names) > 0 {
-			return []string{"its version ignores the cluster settings for " + strings.Join(names, ", ") + ": upgrade it"}
-		}
-		return nil
-	}
 	if lacks := ours.newerThan(p.reply.Versions); len(lacks) > 0 {
 		why := "doesn't have the current cluster settings for " + strings.Join(slices.Sorted(maps.Keys(lacks)), ", ")
 		all = append(all, strings.TrimSuffix(why+": "+p.reply.Error, ": "))
-	} else if m.Role == record.Data && p.format >= Format050 {
+	} else if m.Role == record.Data {
 		all = lacking(p.reply.Provided, s.provided(), s.Name)
 	}
 	if form := s.newForm(ours, p.format); form != "" {

@@ -28,10 +28,10 @@ type site struct {
 
 type testMember struct {
 	*Server
-	site      *site
-	dir       string
-	down, old bool
-	refusal   error
+	site    *site
+	dir     string
+	down    bool
+	refusal error
 	// answer, if not nil, replaces the member's own.
 	answer []byte
 }
@@ -74,8 +74,6 @@ func (m *testMember) ExchangeSettings(_ context.Context, to record.Member, reque
 	switch other := m.site.members[to.Name]; {
 	case other.down:
 		return nil, errors.New("connection refused")
-	case other.old:
-		return nil, errors.ErrUnsupported
 	case other.answer != nil:
 		return other.answer, nil
 	case to.Role == record.Data:
@@ -217,7 +215,6 @@ func TestChange_RefusalStoresNothing(t *testing.T) {
 		"invalid on a:\nno subnet": func(s *site) { s.members["a"].refusal = errors.New("no subnet") },
 		"invalid on b:\nno subnet": func(s *site) { s.members["b"].refusal = errors.New("no subnet") },
 		"only the primary":         func(s *site) { s.primary = "" },
-		"upgrade it to 0.3.0":      func(s *site) { s.members["a"].old, s.members["b"].old = true, true },
 	} {
 		for _, via := range []string{"a", "b"} {
 			s := newSite(t)
@@ -230,15 +227,6 @@ func TestChange_RefusalStoresNothing(t *testing.T) {
 	}
 	if _, _, err := newSite(t).try("a", alarms, strings.Repeat("x", MaxSectionBytes)); err == nil {
 		t.Error("stored a section above the limit")
-	}
-}
-
-func TestChange_ReportsAnOldWitness(t *testing.T) {
-	s := newSite(t)
-	s.members["w"].old = true
-	const want = "w: its version ignores the cluster settings for alarms: upgrade it"
-	if members := s.set("a", alarms, "1"); members[2] != want || !slices.Contains(warnings(s.members["a"]), want) {
-		t.Errorf("outcome %q, status %q", members, warnings(s.members["a"]))
 	}
 }
 
