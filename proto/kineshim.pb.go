@@ -3616,7 +3616,7 @@ type NodeStatus struct {
 	InSync    bool                   `protobuf:"varint,10,opt,name=in_sync,json=inSync,proto3" json:"in_sync,omitempty"`
 	Version   string                 `protobuf:"bytes,11,opt,name=version,proto3" json:"version,omitempty"` // empty: not known, or too old to report it
 	Level     uint32                 `protobuf:"varint,12,opt,name=level,proto3" json:"level,omitempty"`    // the newest level of the cluster record that it supports; 0: not known
-	// Why the reporting node has no contact with it, if health has the reason: "not_joined", "disowned" or "refused".
+	// Why it takes no part, if health has the reason: "not_joined", "disowned", "too_old" or "refused".
 	Exclusion string `protobuf:"bytes,13,opt,name=exclusion,proto3" json:"exclusion,omitempty"`
 	// The Raft leader, if only that can't reach this witness, while the reporting node can.
 	UnreachableFrom string `protobuf:"bytes,14,opt,name=unreachable_from,json=unreachableFrom,proto3" json:"unreachable_from,omitempty"`
