@@ -111,7 +111,7 @@ func TestVolumeMove_NeedsTimerOnlyOnPreviousRelease(t *testing.T) {
 		stopTimer = "systemctl stop kineshim-volumes.timer; " + runUnit
 	)
 	s := newBank(t)
-	previous := s.buildPackagesOf("0.7.0", "2a5d00f0")
+	previous := s.buildPreviousPackages()
 	s.setUp()
 	moveTo := func(h *Host) {
 		t.Helper()
