@@ -366,17 +366,17 @@ func TestSites_RefusedCommandsChangeNothing(t *testing.T) {
 		h.run(1, "a site's name must", "join", "--site", name, h.newSite().Enrolment)
 	}
 
-	// Version 0.5.0 hangs up on a request that it doesn't know.
-	older, err := net.Listen("unix", filepath.Join(h.dataDir, reload.SocketName))
+	// A service that hangs up may not have stopped the voter.
+	socket, err := net.Listen("unix", filepath.Join(h.dataDir, reload.SocketName))
 	must(t, err)
-	defer older.Close()
+	defer socket.Close()
 	go func() {
-		if c, err := older.Accept(); err == nil {
+		if c, err := socket.Accept(); err == nil {
 			io.CopyN(io.Discard, c, int64(len("reload\n")))
 			c.Close()
 		}
 	}()
-	h.run(1, "restart it", "leave", "first", "--yes")
+	h.run(1, "nothing was changed", "leave", "first", "--yes")
 
 	if after, err := sites.List(h.dataDir); err != nil || !slices.Equal(before, after) {
 		t.Errorf("List() = %v, %v; want %v", after, err, before)
