@@ -79,10 +79,18 @@ func TestFailedHandOverDoesNotRestoreTheLease(t *testing.T) {
 		return a.LeaseLeft() == 0 || a.Status().Term != term
 	})
 	c.links.isolate("b", false)
-	if err := a.HandOver(t.Context(), "w"); err != nil && a.Status().Leader {
-		t.Logf("hand over to w: %v", err)
-	}
-	c.takeover("a", time.Now()) // through the witness, which hands it back to the primary
+
+	// The witness hands the leadership back to the primary. On a busy machine, an offer can time out, or
+	// b can win the election. This repeats the offers, as the agents would.
+	testenv.Until(t, "a has a lease again", func() bool {
+		if a.Status().Forfeited {
+			if err := a.HandOver(t.Context(), "w"); err != nil {
+				t.Logf("hand over to w: %v", err)
+			}
+		}
+		c.offer("a")
+		return a.LeaseLeft() > 0
+	})
 	if now := a.Status().Term; now <= term {
 		t.Errorf("a lease in term %d after a hand-over in %d", now, term)
 	}

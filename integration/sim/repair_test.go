@@ -53,10 +53,7 @@ func (w *world) condemnOnlyCopy() {
 
 // outdoPrimary leaves a with WAL that b lacks, and with the only good copy of an application's page.
 func (w *world) outdoPrimary() {
-	heal := w.a.isolate()
-	w.b.takesOver(10 * second)
-	off(w.a)
-	heal()
+	w.failOverWithTail()
 	w.b.finds(badApplicationPage)
 }
 
