@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"kineshim/internal/version"
+	"kineshim/raftwitness/incarnation"
 	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/transport"
 	"kineshim/raftwitness/votertest"
@@ -54,6 +56,15 @@ func Group(t *testing.T, id member.Identity, l *transport.Listener, change func(
 	return g
 }
 
+// verifier reports this version, since a server refuses one that reports none. It trusts the cluster's voters.
+type verifier struct{ id member.Identity }
+
+func (verifier) Claim(string) incarnation.Claim         { return incarnation.Claim{Version: version.Version} }
+func (v verifier) Admit(c transport.Call) error         { return transport.SameCluster(c, v.id) }
+func (verifier) MayCall() error                         { return nil }
+func (verifier) Answered(string, transport.Reply) error { return nil }
+func (verifier) Refused(string, transport.Reply)        {}
+
 // Voter speaks the same protocol as a real one.
 type Voter struct {
 	ID       member.Identity
@@ -66,7 +77,7 @@ type Voter struct {
 // New returns a voter that listens at l.
 func New(t *testing.T, id member.Identity, l *transport.Listener, dial Dial) *Voter {
 	t.Helper()
-	g := Group(t, id, l, func(c *transport.Config) { c.Dial = dial })
+	g := Group(t, id, l, func(c *transport.Config) { c.Dial, c.Verifier = dial, verifier{id} })
 	wire := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: g, MaxPool: 3, Timeout: time.Second, Logger: hclog.NewNullLogger(),
 	})
