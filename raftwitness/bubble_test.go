@@ -468,3 +468,11 @@ func TestElection_VoterReturningInLaterTermFollows(t *testing.T) {
 		b.wg.Wait()
 	})
 }
+
+// makeClocksExact is for tests that count elections. Raft's timers don't drift with a voter's clock here, as they
+// would on one machine. So they can start an election that a slow clock's promise still forbids.
+func (b *bubble) makeClocksExact() {
+	for _, n := range b.nodes {
+		n.cfg.Clock = func() time.Duration { return time.Since(b.begun) + time.Hour }
+	}
+}

@@ -78,7 +78,7 @@ func TestLink_HalfOpenIsReplacedWithoutAFalseAlarm(t *testing.T) {
 
 // b's pool has a connection from its time as the leader, which the router forgets.
 func TestLink_LossDropsRaftsIdleConnections(t *testing.T) {
-	inRemoteBubble(t, func(t *testing.T, b *bubble) {
+	inLedBubble(t, 1, func(t *testing.T, b *bubble) {
 		for _, from := range []string{"a", "b"} {
 			if err := b.node(from).HandOver(t.Context(), other(from)); err != nil {
 				t.Fatal(err)
@@ -91,7 +91,7 @@ func TestLink_LossDropsRaftsIdleConnections(t *testing.T) {
 
 		b.stop("a", true, false)
 		b.within(3*defaultPromise, "b wins its first election", func() bool { return b.node("b").LeaseLeft() > 0 })
-	})
+	}, (*bubble).makeRemote, (*bubble).makeClocksExact)
 }
 
 func TestProbe_RehearsesANewConnectionToARemoteWitness(t *testing.T) {
