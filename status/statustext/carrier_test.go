@@ -29,8 +29,10 @@ func withoutCarrier(primary string, reachesWitness bool, more ...health.Conditio
 
 	own := append(checks.Datastore(st, time.Now()), more...)
 	report := (&health.Collector{Self: "a"}).Collect(time.Now(), own, checks.Members(st))
+	checks.Publish(st, report) // shimctl gets it over the socket
+
 	up := health.Applications{Watched: true, Rows: []health.Application{{Name: "notes", State: health.AppUp}}}
-	return overview.New(report, Facts(st, nil, up))
+	return overview.New(checks.Report(st), Facts(st, nil, up))
 }
 
 func TestOverview_LostCarrierIsTheOnlyCause(t *testing.T) {
