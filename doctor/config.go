@@ -160,7 +160,7 @@ func (n *node) checkConfigFile(f *finding.Group, path string, files access.Files
 		f.Warn("chown root "+service.ShellQuote(path), "%s is owned by user %d, which is neither root nor the service's user",
 			path, s.UID)
 	case !n.user.known:
-		f.OK("%s has mode %04o; the service's user is unknown, so its access can't be checked", path, mode)
+		f.Skip("%s has mode %04o; the service's user is unknown, so its access can't be checked", path, mode)
 	default:
 		f.OK("%s is readable by the service user %s but not by others (mode %04o)", path, n.user.Name, mode)
 	}

@@ -80,7 +80,7 @@ func (n *node) checkHeldPorts(ports probe.Ports, all []listener) []finding.Findi
 	byPort := ports.Holders()
 	own := byPort[portNumber(n.self.raft)]
 	if len(own) == 0 {
-		f.OK("kineshim is running; only root can see which program is using its %d ports", len(all))
+		f.Skip("kineshim is running; only root can see which program is using its %d ports", len(all))
 		return f.All
 	}
 	for _, l := range all {

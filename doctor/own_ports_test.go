@@ -66,7 +66,7 @@ func TestOwnPorts_MustBeFreeWhileStopped(t *testing.T) {
 	}{
 		"free": {want: []string{"ok 9 of the 9 ports"}},
 		"kineshim's own": {ports: fakePorts{"127.0.0.1:2379": taken}, running: true,
-			want: []string{"ok kineshim is running; only root can see which program is using its 9 ports"}},
+			want: []string{"skip kineshim is running; only root can see which program is using its 9 ports"}},
 		"an etcd": {ports: fakePorts{"127.0.0.1:2379": taken},
 			want: []string{"FAIL client_listen: etcd[42] is already listening on 127.0.0.1:2379 // systemctl disable --now etcd",
 				"ok 8 of the 9"}},

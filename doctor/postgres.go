@@ -147,7 +147,7 @@ func (n *node) evaluateOtherMajor(f *finding.Group, major int) {
 			return
 		}
 	}
-	f.OK("the PostgreSQL version of %s is unknown: it must be %d too; shimctl doctor there shows it", other, major)
+	f.Skip("the PostgreSQL version of %s is unknown: it must be %d too; shimctl doctor there shows it", other, major)
 }
 
 // evaluateDistribution finds a distribution-managed PostgreSQL that uses the same port.

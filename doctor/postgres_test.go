@@ -27,7 +27,7 @@ func (p fakePostgres) Distribution() []probe.DistributionCluster { return p.clus
 
 func TestPostgres_Compatibility(t *testing.T) {
 	const user, unknown = "ok PostgreSQL runs as kineshim, kineshim's own user",
-		"ok the PostgreSQL version of b is unknown: it must be 16 too"
+		"skip the PostgreSQL version of b is unknown: it must be 16 too"
 	p16 := pgexec.Programs{Dir: "/usr/lib/postgresql/16/bin", Major: 16}
 	for name, tc := range map[string]struct {
 		more  string
@@ -46,7 +46,7 @@ func TestPostgres_Compatibility(t *testing.T) {
 		"half of it": {pg: fakePostgres{found: pgexec.Programs{Major: 16, Missing: []string{"pg_rewind"}}},
 			want: []string{"FAIL lacks pg_rewind // postgres.bin_dir", user, unknown}},
 		"too old": {pg: fakePostgres{found: pgexec.Programs{Major: 13}},
-			want: []string{"FAIL PostgreSQL 13 // 14 to 18", user, "ok it must be 13 too"}},
+			want: []string{"FAIL PostgreSQL 13 // 14 to 18", user, "skip it must be 13 too"}},
 		"of another version": {pg: fakePostgres{found: pgexec.Programs{Major: 16, DataMajor: 15}},
 			want: []string{"FAIL is from version 15 // " + pgexec.InstallCommand(15), user, unknown}},
 		"b replicates": {pg: fakePostgres{found: p16}, spoil: func(n *node) { n.status = runningStatus() },
@@ -107,7 +107,7 @@ func TestPostgres_ReportsIneffectiveSettings(t *testing.T) {
 	got := n.checkPostgres(t.Context(), raisingPostgres{fakePostgres{found: pgexec.Programs{Major: 16, DataMajor: 16}}},
 		doctortest.Files{}, fakeUsers{kineshim})
 	doctortest.Expect(t, got, "ok the same version as the data", "ok PostgreSQL runs as kineshim",
-		"warn max_connections: 250, but PostgreSQL uses 300 // set max_connections to 300", "ok it must be 16 too")
+		"warn max_connections: 250, but PostgreSQL uses 300 // set max_connections to 300", "skip it must be 16 too")
 }
 
 func TestPostgres_WarnsAfterTheFinalRelease(t *testing.T) {

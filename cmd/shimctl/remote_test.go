@@ -128,6 +128,6 @@ func TestDoctor_IgnoresRemoteCredentials(t *testing.T) {
 	}
 	far := startAfar(t, record.Data, &FakeNode{OnStatus: Always(Orphaned())})
 	t.Setenv(client.CredentialsEnv, far.pass(t, time.Hour, time.Now(), far.address))
-	shimctl.Invoke(t, nil, "", "doctor", "--config", path).Expect(t, exitcode.Failed,
+	shimctl.Invoke(t, nil, "", "doctor", "--wide", "--config", path).Expect(t, exitcode.Failed,
 		"a is the primary. Automatic failover is armed")
 }

@@ -96,7 +96,7 @@ func jsonOutput(t *testing.T) (items []string) {
 	report := finding.Report{Node: "a", Cluster: "c-7f3a", Other: "b", Failed: true, Findings: []finding.Finding{
 		{Check: "ports", Level: finding.Fail, Found: "timeout", Do: []string{"open the port"}}}}
 	var out bytes.Buffer
-	_ = doctorcmd.ShowReport(&out, report, command.JSON) // the error is the exit code
+	_ = doctorcmd.ShowReport(&out, report, doctorcmd.Display{Format: command.JSON}) // the error is the exit code
 	return append(items, surface.Document(t, "doctor -o json", out.String())...)
 }
 

@@ -23,8 +23,8 @@ func Expect(t *testing.T, got []finding.Finding, want ...string) {
 		level, rest, _ := strings.Cut(w, " ")
 		found, do, _ := strings.Cut(rest, " // ")
 		g := got[i]
-		if g.Level.String() != level || !strings.Contains(g.Found, found) || !strings.Contains(strings.Join(g.Do, "\n"), do) {
-			t.Errorf("got  %s %s // %s\nwant %s", g.Level, g.Found, strings.Join(g.Do, "\n"), w)
+		if g.Outcome() != level || !strings.Contains(g.Found, found) || !strings.Contains(strings.Join(g.Do, "\n"), do) {
+			t.Errorf("got  %s %s // %s\nwant %s", g.Outcome(), g.Found, strings.Join(g.Do, "\n"), w)
 		}
 		if (g.Level == finding.OK) != (g.Do == nil) {
 			t.Errorf("%s %s: to do: %q", g.Level, g.Found, g.Do)

@@ -39,10 +39,20 @@ type Finding struct {
 	Do []string `json:"do,omitempty"`
 	// Code is the condition that it makes fail in the health report; "": none.
 	Code health.Code `json:"code,omitempty"`
+	// Skipped means that nothing was tested, for a reason that needs no action. Its level is OK.
+	Skipped bool `json:"skipped,omitempty"`
 	// Inconclusive means that the check could not be completed.
 	Inconclusive bool `json:"-"`
 	// SubmittedBy is the server on which doctor.Feed found it earlier; "" for any other finding.
 	SubmittedBy string `json:"-"`
+}
+
+// Outcome returns the word for operators: that of the level, or "skip".
+func (f Finding) Outcome() string {
+	if f.Skipped {
+		return "skip"
+	}
+	return f.Level.String()
 }
 
 // Report has the findings of all checks, in order.
@@ -86,6 +96,12 @@ type Group struct {
 
 // OK adds a finding that needs no action.
 func (g *Group) OK(format string, args ...any) { g.Add(OK, "", format, args...) }
+
+// Skip adds that something wasn't tested, and why.
+func (g *Group) Skip(format string, args ...any) {
+	g.OK(format, args...)
+	g.All[len(g.All)-1].Skipped = true
+}
 
 // Warn adds a warning. It takes what to do first, with one step per line.
 func (g *Group) Warn(do, format string, args ...any) { g.Add(Warn, do, format, args...) }

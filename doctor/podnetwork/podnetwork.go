@@ -77,7 +77,7 @@ func (c *checker) run(ctx context.Context, root string) []finding.Finding {
 	return c.All
 }
 
-func (c *checker) skip(why string) { c.OK("pod traffic between the servers was NOT TESTED: %s", why) }
+func (c *checker) skip(why string) { c.Skip("pod traffic between the servers was NOT TESTED: %s", why) }
 
 func (c *checker) checkPaths(ctx context.Context) error {
 	paths, obstacle, err := c.findPaths(ctx)

@@ -208,7 +208,7 @@ func TestCheck_PassesOnAnyReply(t *testing.T) {
 }
 
 func TestCheck_SaysWhyItSkips(t *testing.T) {
-	skips := func(why string) []string { return []string{"ok NOT TESTED: " + why} }
+	skips := func(why string) []string { return []string{"skip NOT TESTED: " + why} }
 	noFlannel, noPod := skips("flannel doesn't run"), skips("node2 has no ready CoreDNS pod")
 
 	runCases(t, never, map[string]testCase{
@@ -218,7 +218,7 @@ func TestCheck_SaysWhyItSkips(t *testing.T) {
 		"no Node yet":        {func(s *site) { s.own.Name = "former" }, skips("Kubernetes has no server Node")},
 		"a NetworkPolicy":    {func(s *site) { s.policies = []struct{}{{}} }, skips("a NetworkPolicy")},
 		"no CoreDNS":         {func(s *site) { s.pods = nil }, noPod},
-		"a single replica":   {func(s *site) { s.pods = s.pods[:1] }, []string{"ok doctor on node2 can test it"}},
+		"a single replica":   {func(s *site) { s.pods = s.pods[:1] }, []string{"skip doctor on node2 can test it"}},
 		"a pod on an agent":  {func(s *site) { s.pods[1].Spec.NodeName = "agent" }, noPod},
 		"an unready pod":     {func(s *site) { s.pods[1].Status.Conditions[0].Status = "False" }, noPod},
 		"a deleted pod":      {func(s *site) { s.pods[1].DeletionTimestamp = new(meta.Now()) }, noPod},

@@ -221,7 +221,7 @@ func TestSettings_SurviveOutagesAndReplacements(t *testing.T) {
 		must(t, r.Switchover(ctx, a))
 	}
 	waitShop(a, "second-password", "9216")
-	out, _ := r.shimctlCommand(ctx, a, "doctor", "--config", r.configFile(a)).Output() // other checks may fail
+	out, _ := r.shimctlCommand(ctx, a, "doctor", "--wide", "--config", r.configFile(a)).Output() // other checks may fail
 	if !strings.Contains(string(out), "differs from the cluster settings") {
 		t.Errorf("doctor doesn't report the overridden section:\n%s", out)
 	}

@@ -120,5 +120,5 @@ func TestEnroll_WarnsOfRoutesAndSingleServerOptions(t *testing.T) {
 	node2.requireWords(node2.run("! shimctl doctor"), mistakes...)
 
 	node2.run("sed -i 's/=false/=true/; s/10.88.0.50/10.88.0.2/' " + own)
-	node2.requireNoWords(node2.run("shimctl doctor || true"), "leader-elect", "advertise-address")
+	node2.requireNoWords(node2.run("shimctl doctor --wide || true"), "leader-elect", "advertise-address")
 }

@@ -104,7 +104,7 @@ func TestRemoteWitness_StaysRemote(t *testing.T) {
 	v.restartWitness()
 	node1.awaitArmed(true)
 	node1.await("shimctl upgrade-check")
-	node1.run("shimctl doctor | grep '^ok .*witness is reachable at vps.example.org:443'")
+	node1.run("shimctl doctor --wide | grep '^ok .*witness is reachable at vps.example.org:443'")
 
 	t.Log("without --yes, a repetition changes nothing")
 	node1.refuses(pipe, "standard input is empty")

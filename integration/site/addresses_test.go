@@ -112,7 +112,7 @@ spec:
 
 func TestAddresses_WebsitesSeeTheClient(t *testing.T) {
 	const request = "curl -sf -m 2 http://" + VIP + "/cgi-bin/client"
-	const doctor = "shimctl doctor || true"
+	const doctor = "shimctl doctor --wide || true"
 	page := ReadSection(t, "docs/reference/address-recipes.md", "Keep the client's address")
 	s := NewFrom(t, K3s)
 	for _, h := range s.Servers() { // the site's installer disables ServiceLB, unlike k3s's

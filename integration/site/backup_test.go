@@ -90,7 +90,7 @@ func TestBackup_UndoesMistakesAndRecoversOnNewMachines(t *testing.T) {
 	key := regexp.MustCompile(`AGE-SECRET-KEY-\S+`).FindString(s.Node2.Run(page.Command("setup /mnt/nas"), "Verified"))
 	s.Node1.Run("shimctl status --wide", "backup to /mnt/nas")
 	s.Node1.Run("systemctl restart --no-block kineshim-checks") // as its timer does
-	s.Node1.Until("shimctl doctor || true", hostFilesCopied)
+	s.Node1.Until("shimctl doctor --wide || true", hostFilesCopied)
 	s.Node1.Run(page.Block("backup verify"), "History", "shop", "Verified")
 
 	s.Logf("undo deletions")

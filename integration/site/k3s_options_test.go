@@ -39,7 +39,7 @@ func TestMigrate_FromAServerWithOptionsAndAnAgent(t *testing.T) {
 	s.AwaitNodes(s.Node2)
 	s.Node2.Run("k3s kubectl get secret late -o jsonpath={.data.a} | base64 -d", "readable")
 	s.Witness.Until("curl -sk https://"+VIP+":7443/readyz", "Unauthorized")
-	s.Node2.Until("shimctl doctor || true", "the same cluster-wide options", "tokens and files match")
+	s.Node2.Until("shimctl doctor --wide || true", "the same cluster-wide options", "tokens and files match")
 
 	s.Node2.Write(config, "flannel-backend: host-gw\n")
 	refuses(s.Node2, "shimctl doctor", `flannel-backend is "host-gw" here`)

@@ -131,7 +131,7 @@ func checkSingleEndpoint(k kubernetes, page *Page) {
 	k.promote(k.Node1)
 	h.Run("sed -i '/^datastore-endpoint/s/,.*//' /etc/rancher/k3s/config.yaml.d/kineshim.yaml; systemctl restart k3s")
 	k.AwaitNodes(h)
-	h.Run("shimctl doctor || true", "k3s has only one datastore endpoint")
+	h.Run("shimctl doctor --wide || true", "k3s has only one datastore endpoint")
 	since := k.Node1.Run("date +@%s")
 	h.Run("systemctl stop kineshim")
 	k.Node1.Until("journalctl -u kineshim --since "+since, "the API server is not connected to its datastore")
@@ -143,7 +143,7 @@ func checkSingleEndpoint(k kubernetes, page *Page) {
 	}
 	h.Run(page.Block("shimctl k3s configure\nsystemctl restart k3s"), "Wrote")
 	k.AwaitNodes(h)
-	h.Run("shimctl doctor || true", "k3s has a second datastore endpoint")
+	h.Run("shimctl doctor --wide || true", "k3s has a second datastore endpoint")
 }
 
 // RKE2 mounts the three files one by one, and k0s reads them as another user. curl stands in for the
@@ -178,7 +178,7 @@ func TestK3s_OtherDistributionsKeepTheirCertificate(t *testing.T) {
 		h.Run(asK0s + connect(clients))
 	}
 	h.Run("systemctl start kineshim && shimctl wait")
-	if out := h.Run("shimctl doctor || true", "k0s's API server can read"); strings.Contains(out, "chmod 600") {
+	if out := h.Run("shimctl doctor --wide || true", "k0s's API server can read"); strings.Contains(out, "chmod 600") {
 		t.Error("doctor advises to remove the permission")
 	}
 	readable := h.Run("find /var/lib/kineshim -type f -exec " + asK0s + "test -r {} ';' -print | sort")

@@ -29,7 +29,7 @@ func (h *Host) fails(code int, command string, prints ...string) {
 // requireK3sPassesDoctor ignores doctor's other findings, such as the lab's slow disks.
 func (h *Host) requireK3sPassesDoctor() {
 	h.site.t.Helper()
-	out := h.Run("shimctl doctor | grep \"k3s's datastore\" || true", "match the datastore")
+	out := h.Run("shimctl doctor --wide | grep \"k3s's datastore\" || true", "match the datastore")
 	if strings.Contains(out, "FAIL") {
 		h.site.t.Fatal("doctor has found a problem with k3s")
 	}
@@ -87,7 +87,7 @@ func migrateFromSQLite(t *testing.T, s *Site, page *Page) {
 		"until grep -qs '^Backing up' /root/out; do kill -0 $!; sleep 0.01; done; kill -9 $!")
 	h.PowerOff()
 	s.PowerOn(h)
-	h.Until("shimctl wait; shimctl doctor || true", "shimctl k3s migrate has not finished")
+	h.Until("shimctl wait; shimctl doctor --wide || true", "shimctl k3s migrate has not finished")
 	h.fails(3, "systemctl is-active k3s")
 	if out := h.Run(answer("migrate", migrateCommand(page)), "was interrupted", migrated); strings.Contains(out, "-wal") {
 		t.Error("migrate warns of a WAL that k3s has closed")
@@ -124,7 +124,7 @@ func migrateFromEtcd(t *testing.T, s *Site, page *Page) {
 		t.Fatal("the Node still has etcd's finalizer or role")
 	}
 	h.requireK3sPassesDoctor()
-	h.Run("shimctl doctor || true", "k3s ignores etcd-snapshot-retention")
+	h.Run("shimctl doctor --wide || true", "k3s ignores etcd-snapshot-retention")
 	h.Run("k3s kubectl create configmap in-kineshim")
 
 	h.Run(answer("undo", page.Command("--undo")), "has its old datastore again")

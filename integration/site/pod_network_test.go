@@ -63,11 +63,11 @@ spec: {podSelector: {}}
 `
 
 // doctorOutput ignores the exit code, since doctor may also fail for the lab's slow disks.
-const doctorOutput = "shimctl doctor || true"
+const doctorOutput = "shimctl doctor --wide || true"
 
 func (h *Host) requirePodNetworkSkipped() {
 	h.site.t.Helper()
-	if out := h.Run(doctorOutput, "failed:"); !regexp.MustCompile(`(?m)^ok +pod network .*NOT TESTED`).MatchString(out) {
+	if out := h.Run(doctorOutput, "failed:"); !regexp.MustCompile(`(?m)^skip +pod network .*NOT TESTED`).MatchString(out) {
 		h.site.t.Fatal("doctor should have said that it skipped the pod network")
 	}
 }

@@ -52,7 +52,7 @@ func TestReport_HasNoSecretsOrValues(t *testing.T) {
 	h.Until(`psql postgres://wiki:PLANTED-database@127.0.0.1:5555/wiki -c "SELECT 'PLANTED-row'::int" 2>&1 || true`,
 		"invalid input syntax")
 	h.Until("journalctl -u kineshim", "PLANTED-hook", "PLANTED-argument PLANTED-in-script")
-	h.Run("shimctl doctor || true", "PLANTED-in-agent")
+	h.Run("shimctl doctor --wide || true", "PLANTED-in-agent")
 	h.Run("grep PLANTED-row /var/lib/kineshim/postgres.log")
 
 	// The log gets the secrets too, as if a server had quoted them in an error.

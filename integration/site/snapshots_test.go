@@ -39,7 +39,7 @@ func TestSnapshots_RecoversOnNewMachinesAndUninstalls(t *testing.T) {
 	s.Node1.Run("mkdir /backup; cp /lab/share/today.snap /backup/")
 	s.Node2.Run(steps.Command("stop k3s"))
 	s.must(contains(restore(), []string{"don't start k3s yet", "different token"}))
-	s.Node2.Run("shimctl doctor || true", "encrypted with a different token")
+	s.Node2.Run("shimctl doctor --wide || true", "encrypted with a different token")
 	s.Node1.fails(1, "echo wrong >/root/k3s-token; "+page.Command("repair --token-file"), "the one in --token-file")
 	for _, h := range s.Servers() {
 		h.Write("/root/k3s-token", token+"\n")

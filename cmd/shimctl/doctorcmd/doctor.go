@@ -3,17 +3,12 @@
 package doctorcmd
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"net"
 	"path/filepath"
-	"slices"
-	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -21,9 +16,7 @@ import (
 
 	"kineshim/backup/backupconfig"
 	"kineshim/cmd/shimctl/internal/command"
-	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/doctor"
-	"kineshim/doctor/finding"
 	"kineshim/internal/config"
 	"kineshim/internal/version"
 	"kineshim/proto"
@@ -32,7 +25,8 @@ import (
 
 // NewDoctor returns the command doctor.
 func NewDoctor(a *command.App) *cobra.Command {
-	path, format := config.DefaultNodeFile, command.Table
+	path := config.DefaultNodeFile
+	display := Display{Format: command.Table}
 	var submit bool
 	cmd := &cobra.Command{
 		Use:         "doctor",
@@ -43,22 +37,25 @@ covers the configuration, enrollment and certificates, connectivity and latency 
 machines, clocks, address conflicts, the disk, PostgreSQL, virtual addresses, systemd, and the
 running kineshim. It changes nothing and takes at most 15 seconds. Run it as root on both servers.
 
-Each result is ok, warn (works, but should be improved), or FAIL (doesn't work, or won't when it is
-needed). Problems are printed last. The exit code is 1 if any check failed, otherwise 0.`,
+It prints each problem, as warn (works, but should be improved) or FAIL (doesn't work, or won't when
+it is needed), and counts the other results: ok, and skip for what wasn't tested.
+
+The exit code is 1 if any check failed, otherwise 0.`,
 		Example: `  sudo shimctl doctor
   sudo shimctl doctor --config /srv/kineshim.yaml
   sudo shimctl doctor -o json | jq -r '.findings[] | select(.level == "fail") | .found'`,
 		Args: command.NoArgs,
-		RunE: command.Run(func(ctx context.Context, _ []string) error { return runDoctor(ctx, a, path, format, submit) }),
+		RunE: command.Run(func(ctx context.Context, _ []string) error { return runDoctor(ctx, a, path, display, submit) }),
 	}
 	cmd.Flags().StringVar(&path, "config", path, "`path` of the server's configuration file")
-	cmd.Flags().VarP(&format, "output", "o", "output format")
+	cmd.Flags().VarP(&display.Format, "output", "o", "output format")
+	cmd.Flags().BoolVar(&display.Wide, "wide", false, "also list the checks that passed or were skipped")
 	cmd.Flags().BoolVar(&submit, "submit", false,
 		"do what kineshim-checks.timer does: hold pods, run the checks that need root, and hand the results to kineshim")
 	return cmd
 }
 
-func runDoctor(ctx context.Context, a *command.App, path string, format command.Format, submit bool) error {
+func runDoctor(ctx context.Context, a *command.App, path string, display Display, submit bool) error {
 	path, err := filepath.Abs(path) // for commands in the report, which run elsewhere
 	if err != nil {
 		return err
@@ -74,7 +71,7 @@ func runDoctor(ctx context.Context, a *command.App, path string, format command.
 	if ctx.Err() != nil {
 		return errors.New("interrupted")
 	}
-	return ShowReport(a.Stdout, r, format)
+	return ShowReport(a.Stdout, r, display)
 }
 
 func localProbes(a *command.App) (probes doctor.Probes, done func()) {
@@ -99,25 +96,6 @@ func runJobs(ctx context.Context, a *command.App, path string, probes doctor.Pro
 
 	a.Sockets = []string{feed.Config.ControlSocket} // with --socket, that may be another cluster than k3s's
 	return a.RunJobs(ctx, feed.Job(), hold.Job(feed.Config, probes.Root), backupconfig.HostFilesJob())
-}
-
-// ShowReport prints the report. The returned error has the exit code.
-func ShowReport(out io.Writer, r finding.Report, format command.Format) error {
-	text := renderReport(r)
-	if format == command.JSON {
-		b, err := json.MarshalIndent(r, "", "  ")
-		if err != nil {
-			return err
-		}
-		text = string(b) + "\n"
-	}
-	if _, err := io.WriteString(out, text); err != nil {
-		return fmt.Errorf("write: %w", err)
-	}
-	if r.Failed {
-		return &exitcode.Error{Code: exitcode.Failed}
-	}
-	return nil
 }
 
 // statusOf requests the status of the configured kineshim, or of the one behind the first --socket.
@@ -148,62 +126,4 @@ func keysOf(ctx context.Context, a *command.App, socket string) (etcdserverpb.KV
 		return nil, nil, err
 	}
 	return etcdserverpb.NewKVClient(n.Conn), n.Close, nil
-}
-
-// renderReport returns the report as text: a line for each finding, followed by what to do. The
-// worst come last, where they stay on the screen.
-func renderReport(r finding.Report) string {
-	var b strings.Builder
-	widest := 0
-	for _, f := range r.Findings {
-		widest = max(widest, len(f.Check))
-	}
-	in := strings.Repeat(" ", len("FAIL  ")+widest+2)
-
-	byLevel := func(a, b finding.Finding) int { return cmp.Compare(a.Level, b.Level) }
-	for _, f := range slices.SortedStableFunc(slices.Values(r.Findings), byLevel) {
-		fmt.Fprintf(&b, "%-4s  %-*s  %s\n", f.Level, widest, f.Check, strings.ReplaceAll(f.Found, "\n", "\n"+in))
-		label := "do: "
-		for _, do := range f.Do {
-			fmt.Fprintf(&b, "%s%s%s\n", in, label, do)
-			label = "    "
-		}
-	}
-
-	b.WriteString("\n")
-	if codes := explainedCodes(r); len(codes) > 0 {
-		b.WriteString("To learn more: shimctl explain " + strings.Join(codes, " ") + "\n")
-	}
-	b.WriteString(verdict(r) + "\n")
-	return b.String()
-}
-
-// explainedCodes returns the findings' codes, except for those of a newer release, which explain doesn't know.
-func explainedCodes(r finding.Report) []string {
-	var codes []string
-	for _, f := range r.Findings {
-		if f.Code.Check().Meaning != "" {
-			codes = append(codes, string(f.Code))
-		}
-	}
-
-	slices.Sort(codes)
-	return slices.Compact(codes)
-}
-
-// verdict returns the last line.
-func verdict(r finding.Report) string {
-	who := "this machine"
-	if r.Node != "" {
-		who = r.Node
-	}
-	if r.Cluster != "" {
-		who += " of cluster " + r.Cluster
-	}
-	counts := fmt.Sprintf("%s: failed: %d, warnings: %d, ok: %d.", who, r.Count(finding.Fail),
-		r.Count(finding.Warn), r.Count(finding.OK))
-	if r.Other == "" {
-		return counts
-	}
-	return fmt.Sprintf("%s Run it on %s, too: its ports, disk and connections can only be checked there.", counts, r.Other)
 }

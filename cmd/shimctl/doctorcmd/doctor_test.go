@@ -38,6 +38,7 @@ func sickly() finding.Report {
 				"  ufw allow proto tcp from 192.168.1.10 to any port 2384",
 				"or w is powered off, or has a different address: ping 192.168.1.12"}},
 			{Check: "virtual addresses", Found: "192.168.1.50 would be on eth0, and no other host uses it"},
+			{Check: "pod network", Skipped: true, Found: "pod traffic between the servers was NOT TESTED"},
 			{Check: "kineshim", Level: finding.Warn,
 				Found: "a is the primary. Automatic failover is NOT ARMED: if a fails, the datastore becomes unavailable.\n" +
 					"the witness is unreachable", Do: []string{"shimctl status shows what to do"}},
@@ -46,12 +47,14 @@ func sickly() finding.Report {
 }
 
 func TestDoctor_RendersReport(t *testing.T) {
-	want, err := os.ReadFile("testdata/doctor.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if d := cmp.Diff(string(want), renderReport(sickly())); d != "" {
-		t.Errorf("testdata/doctor.txt: %s", d)
+	for path, wide := range map[string]bool{"testdata/doctor.txt": false, "testdata/doctor-wide.txt": true} {
+		want, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if d := cmp.Diff(string(want), renderReport(sickly(), wide)); d != "" {
+			t.Errorf("%s: %s", path, d)
+		}
 	}
 }
 
@@ -62,21 +65,22 @@ func TestDoctor_LeadsToExplain(t *testing.T) {
 		r.Findings = append(r.Findings, finding.Finding{Level: finding.Warn, Code: code})
 	}
 
-	if got, want := renderReport(r), ": shimctl explain backup_behind unit_disabled\n"; !strings.Contains(got, want) {
+	want := ": shimctl explain backup_behind unit_disabled\n"
+	if got := renderReport(r, false); !strings.Contains(got, want) {
 		t.Errorf("no %q in:\n%s", want, got)
 	}
 }
 
 func TestDoctor_ExitCode(t *testing.T) {
 	well := sickly()
-	well.Failed, well.Findings = false, well.Findings[4:]
+	well.Failed, well.Findings = false, well.Findings[5:]
 	for _, format := range []command.Format{command.Table, command.JSON} {
 		var out bytes.Buffer
-		if err := ShowReport(&out, well, format); err != nil {
+		if err := ShowReport(&out, well, Display{Format: format}); err != nil {
 			t.Errorf("%s: with a warning only: %v", format, err)
 		}
-		if err, ok := ShowReport(&out, sickly(), format).(*exitcode.Error); !ok || err.Code != exitcode.Failed ||
-			err.Err != nil {
+		err, ok := ShowReport(&out, sickly(), Display{Format: format}).(*exitcode.Error)
+		if !ok || err.Code != exitcode.Failed || err.Err != nil {
 			t.Errorf("%s: with a failure: %v", format, err)
 		}
 	}
@@ -84,21 +88,25 @@ func TestDoctor_ExitCode(t *testing.T) {
 
 func TestDoctor_JSON(t *testing.T) {
 	var out bytes.Buffer
-	_ = ShowReport(&out, sickly(), command.JSON) // its exit code is tested above
+	_ = ShowReport(&out, sickly(), Display{Format: command.JSON}) // its exit code is tested above
 	var got struct {
 		Node, Cluster, Other string
 		Failed               bool
 		Findings             []struct {
 			Check, Level, Found string
 			Do                  []string
+			Skipped             bool
 		}
 	}
 	if err := json.Unmarshal(out.Bytes(), &got); err != nil {
 		t.Fatal(err)
 	}
-	if got.Node != "a" || !got.Failed || len(got.Findings) != 5 || got.Findings[2].Level != "fail" ||
+	if got.Node != "a" || !got.Failed || len(got.Findings) != 6 || got.Findings[2].Level != "fail" ||
 		got.Findings[0].Level != "ok" || len(got.Findings[2].Do) != 3 {
-		t.Errorf("%s", out.Bytes())
+		t.Fatalf("%s", out.Bytes())
+	}
+	if untested := got.Findings[4]; untested.Level != "ok" || !untested.Skipped {
+		t.Errorf("a skipped check is %+v, want the level ok and skipped", untested)
 	}
 }
 
@@ -163,12 +171,12 @@ func TestDoctor_QueriesRunningNode(t *testing.T) {
 	dir := t.TempDir()
 	path := writeConfig(t, dir, "")
 	s := Serve(t, &FakeNode{OnStatus: Always(Variant(Paired, func(st *proto.StatusResponse) { st.Version = "v0.0" }))})
-	shimctl.Invoke(t, []string{s}, "", "doctor", "--config", path).Expect(t, exitcode.Failed,
+	shimctl.Invoke(t, []string{s}, "", "doctor", "--wide", "--config", path).Expect(t, exitcode.Failed,
 		"this node isn't in a cluster yet", "on the first data node, once, as root: kineshim init",
 		"b at 127.0.0.1:4 (Raft)", "fdatasync of 8 KiB", "kineshim v0.0 is running here, but ", "Run it on b, too")
 	if left, err := os.ReadDir(dir); err != nil || len(left) != 1 {
 		t.Errorf("it has changed something: %v, %v", left, err)
 	}
-	shimctl.Invoke(t, []string{DeadSocket(t)}, "", "doctor", "--config", path).Expect(t, exitcode.Failed,
+	shimctl.Invoke(t, []string{DeadSocket(t)}, "", "doctor", "--wide", "--config", path).Expect(t, exitcode.Failed,
 		"kineshim is not running")
 }

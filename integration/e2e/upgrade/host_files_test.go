@@ -48,7 +48,7 @@ func (h hosts) shimctl(node string, args ...string) string {
 
 func (h hosts) expectDoctor(node, want string) {
 	h.t.Helper()
-	out, _ := h.try(node, "doctor", "--config", filepath.Join(h.Dir(), node+".yaml")) // other checks may fail
+	out, _ := h.try(node, "doctor", "--wide", "--config", filepath.Join(h.Dir(), node+".yaml")) // other checks may fail
 	if !strings.Contains(out, want) {
 		h.t.Fatalf("doctor on %s doesn't say %q:\n%s", node, want, out)
 	}

@@ -1,0 +1,111 @@
+package doctorcmd
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"kineshim/cmd/shimctl/internal/command"
+	"kineshim/cmd/shimctl/internal/exitcode"
+	"kineshim/doctor/finding"
+)
+
+// Display is how a report is printed.
+type Display struct {
+	Format command.Format
+	// Wide adds the checks that passed or were skipped to the table.
+	Wide bool
+}
+
+// ShowReport prints the report. The returned error has the exit code.
+func ShowReport(out io.Writer, r finding.Report, display Display) error {
+	text := renderReport(r, display.Wide)
+	if display.Format == command.JSON {
+		b, err := json.MarshalIndent(r, "", "  ")
+		if err != nil {
+			return err
+		}
+		text = string(b) + "\n"
+	}
+	if _, err := io.WriteString(out, text); err != nil {
+		return fmt.Errorf("write: %w", err)
+	}
+	if r.Failed {
+		return &exitcode.Error{Code: exitcode.Failed}
+	}
+	return nil
+}
+
+// renderReport returns the report as text: a line for each problem, followed by what to do. The
+// worst come last, where they stay on the screen.
+func renderReport(r finding.Report, wide bool) string {
+	isHidden := func(f finding.Finding) bool { return f.Level == finding.OK && !wide }
+	shown := slices.DeleteFunc(slices.Clone(r.Findings), isHidden)
+	slices.SortStableFunc(shown, func(a, b finding.Finding) int { return cmp.Compare(a.Level, b.Level) })
+
+	var b strings.Builder
+	widest := 0
+	for _, f := range shown {
+		widest = max(widest, len(f.Check))
+	}
+	in := strings.Repeat(" ", len("FAIL  ")+widest+2)
+
+	for _, f := range shown {
+		fmt.Fprintf(&b, "%-4s  %-*s  %s\n", f.Outcome(), widest, f.Check, strings.ReplaceAll(f.Found, "\n", "\n"+in))
+		label := "do: "
+		for _, do := range f.Do {
+			fmt.Fprintf(&b, "%s%s%s\n", in, label, do)
+			label = "    "
+		}
+	}
+
+	if len(shown) > 0 {
+		b.WriteString("\n")
+	}
+	if len(shown) < len(r.Findings) {
+		b.WriteString("To list the checks that passed or were skipped, add --wide.\n")
+	}
+	if codes := explainedCodes(r); len(codes) > 0 {
+		b.WriteString("To learn more: shimctl explain " + strings.Join(codes, " ") + "\n")
+	}
+	b.WriteString(verdict(r) + "\n")
+	return b.String()
+}
+
+// explainedCodes returns the findings' codes, except for those of a newer release, which explain doesn't know.
+func explainedCodes(r finding.Report) []string {
+	var codes []string
+	for _, f := range r.Findings {
+		if f.Code.Check().Meaning != "" {
+			codes = append(codes, string(f.Code))
+		}
+	}
+
+	slices.Sort(codes)
+	return slices.Compact(codes)
+}
+
+// verdict returns the last line.
+func verdict(r finding.Report) string {
+	who := "this machine"
+	if r.Node != "" {
+		who = r.Node
+	}
+	if r.Cluster != "" {
+		who += " of cluster " + r.Cluster
+	}
+
+	outcomes := map[string]int{}
+	for _, f := range r.Findings {
+		outcomes[f.Outcome()]++
+	}
+	counts := fmt.Sprintf("%s: failed: %d, warnings: %d, ok: %d, skipped: %d.",
+		who, outcomes["FAIL"], outcomes["warn"], outcomes["ok"], outcomes["skip"])
+	if r.Other == "" {
+		return counts
+	}
+	return fmt.Sprintf("%s Run it on %s, too: its ports, disk and connections can only be checked there.", counts, r.Other)
+}
