@@ -23,7 +23,6 @@ import (
 	"kineshim/cmd/shimctl/failovercmd"
 	"kineshim/cmd/shimctl/imagescmd"
 	"kineshim/cmd/shimctl/integritycmd"
-	"kineshim/cmd/shimctl/internal/client"
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/k3scmd"
 	"kineshim/cmd/shimctl/membercmd"
@@ -53,29 +52,17 @@ func newRoot(a *command.App) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "shimctl",
 		Short: "show and control a kineshim cluster",
-		Long: `shimctl shows the state of a kineshim cluster and controls which server is the primary.
-
-It connects to the local kineshim through the control socket that /etc/kineshim/kineshim.yaml
-configures, by default ` + client.DefaultSocket + `.
-To use another socket, set --socket or ` + client.SocketEnv + ` (a colon-separated list).
-Multiple sockets are tried in order until one responds. The socket requires root: use sudo.
-
-From another machine, pass --credentials FILE (or set ` + client.CredentialsEnv + `).
-"kineshim operator" creates that file and determines which commands it allows.
-
-Exit codes: 0 success, 1 error, 2 usage error, 3 available but not armed (status), 4 datastore
-unavailable (status), 5 refused as unsafe, 6 damaged data (verify).`,
-		Example: `  shimctl status                   show the cluster's state
-  shimctl status --watch           refresh it every second
-  shimctl promote node2            switch over to node2 without losing writes
-  shimctl promote node2 --force    promote node2 even if it lacks writes; asks for confirmation
-  shimctl wait                     wait until failover is armed
-  shimctl history                  list failovers and other changes
-  shimctl pause                    disable automatic failover for maintenance
-  shimctl doctor                   check this machine and suggest fixes
-  shimctl explain disk_trouble     explain a code from the status or an alarm
-  shimctl --socket /srv/node1/control.sock --socket /srv/node2/control.sock status
-  shimctl --credentials alice.json status    from another machine`,
+		Long: `shimctl operates kineshim, a Kubernetes datastore for two servers and a witness. It shows what is
+up and what to do, and manages applications, backups and maintenance. Run it on a server, as root.`,
+		Example: `  shimctl status                               show what is up, and what to do
+  shimctl doctor                               check this server, and suggest fixes
+  shimctl workloads                            show which applications survive a server's failure
+  shimctl database create shop                 create a database for an application
+  shimctl backup setup s3://my-bucket/shop     back up continuously
+  shimctl backup restore --database shop       restore that database from the backup
+  shimctl maintenance restart                  restart both servers in turn
+  shimctl promote node2                        switch over to node2, without losing writes
+  shimctl explain disk_trouble                 explain a code, a term or an alert`,
 	}
 	a.SetUp(root)
 
@@ -124,6 +111,7 @@ unavailable (status), 5 refused as unsafe, 6 damaged data (verify).`,
 		integritycmd.NewLostWrites(a))
 	root.SetHelpCommandGroupID("everyday")
 	command.CheckHelpTopics(root)
+	setUpHelp(root)
 	return root
 }
 

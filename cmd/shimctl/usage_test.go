@@ -74,3 +74,44 @@ func TestHelp_EveryCommandHasGroup(t *testing.T) {
 	shimctl.Invoke(t, nil, "", "--help").Expect(t, exitcode.OK,
 		"Everyday Commands", "Maintenance Commands", "Data Commands", "Setup Commands", "Emergency Commands")
 }
+
+func TestHelp_FitsOneScreen(t *testing.T) {
+	help := shimctl.Invoke(t, nil, "", "--help").Stdout
+	if lines := strings.Count(help, "\n"); lines > 40 {
+		t.Errorf("the help has %d lines, want at most 40:\n%s", lines, help)
+	}
+
+	described := shimctl.Invoke(t, nil, "", "help", "--all").Stdout
+	for _, c := range newRoot(command.NewApp(nil, nil, nil)).Commands() {
+		if !strings.Contains(help, " "+c.Name()) && c.IsAvailableCommand() {
+			t.Errorf("the help lacks %s", c.Name())
+		}
+		if !strings.Contains(described, c.Short) {
+			t.Errorf("help --all doesn't describe %s", c.Name())
+		}
+	}
+}
+
+func TestHelp_ExamplesParse(t *testing.T) {
+	for line := range strings.Lines(newRoot(command.NewApp(nil, nil, nil)).Example) {
+		example, _, _ := strings.Cut(strings.TrimSpace(line), "   ")
+		cmd, args, err := newRoot(command.NewApp(nil, nil, nil)).Find(strings.Fields(example)[1:])
+		if err != nil {
+			t.Fatalf("%s: %v", example, err)
+		}
+		if err := cmd.ParseFlags(args); err != nil {
+			t.Errorf("%s: %v", example, err)
+		}
+		if err := cmd.ValidateArgs(cmd.Flags().Args()); err != nil {
+			t.Errorf("%s: %v", example, err)
+		}
+	}
+}
+
+func TestHelp_ShowsNoValuesOfPlainSwitches(t *testing.T) {
+	for _, args := range []string{"--help", "help --all", "promote --help", "database create --help"} {
+		if help := shimctl.Invoke(t, nil, "", strings.Fields(args)...).Stdout; strings.Contains(help, "true|false") {
+			t.Errorf("shimctl %s:\n%s", args, help)
+		}
+	}
+}

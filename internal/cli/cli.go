@@ -52,6 +52,8 @@ func Run(ctx context.Context, root *cobra.Command, args []string, stdin io.Reade
 	root.SetOut(termsafe.New(stdout))
 	root.SetErr(termsafe.New(stderr))
 	root.SilenceErrors, root.SilenceUsage, root.CompletionOptions.DisableDefaultCmd = true, true, true
+	ShortenHelp(root)
+
 	cmd, err := execute(ctx, root, args)
 	if err == nil {
 		return 0

@@ -23,24 +23,28 @@ func (m Manual) Explain(code Code) (Explanation, bool) {
 	if !known {
 		return Explanation{}, false
 	}
-
-	e := Explanation{
-		Meaning: markdownLink.ReplaceAllString(check.Meaning, "$1"),
-		Remedy:  markdownLink.ReplaceAllString(check.Remedy, "$1"),
-	}
-	for _, link := range markdownLink.FindAllStringSubmatch(check.Meaning+" "+check.Remedy, -1) {
-		page := m.Locate(citedPage(link[2]))
-		if !slices.Contains(e.Pages, page) {
-			e.Pages = append(e.Pages, page)
-		}
-	}
-	return e, true
+	return m.ExplainIn(codesPage, check.Meaning, check.Remedy), true
 }
 
-// citedPage returns the target of a link in codesPage as messages cite it.
-func citedPage(target string) string {
-	if strings.HasPrefix(target, "#") {
-		return codesPage + target
+// ExplainIn turns Markdown from a page of the manual into an explanation.
+func (m Manual) ExplainIn(page, meaning, remedy string) Explanation {
+	e := Explanation{
+		Meaning: markdownLink.ReplaceAllString(meaning, "$1"),
+		Remedy:  markdownLink.ReplaceAllString(remedy, "$1"),
 	}
-	return path.Join(path.Dir(codesPage), target)
+	for _, link := range markdownLink.FindAllStringSubmatch(meaning+" "+remedy, -1) {
+		cited := m.Locate(citedPage(page, link[2]))
+		if !slices.Contains(e.Pages, cited) {
+			e.Pages = append(e.Pages, cited)
+		}
+	}
+	return e
+}
+
+// citedPage returns the target of a link in a page as messages cite it.
+func citedPage(page, target string) string {
+	if strings.HasPrefix(target, "#") {
+		return page + target
+	}
+	return path.Join(path.Dir(page), target)
 }

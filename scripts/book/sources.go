@@ -37,7 +37,7 @@ func sitePath(file string) (string, bool) {
 func sources(repository fs.FS) (map[string][]byte, error) {
 	files := map[string][]byte{}
 	add := func(file string, e fs.DirEntry, err error) error {
-		if err != nil || e.IsDir() {
+		if err != nil || e.IsDir() || path.Ext(file) == ".go" {
 			return err
 		}
 

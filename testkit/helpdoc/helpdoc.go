@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"kineshim/internal/cli"
 )
 
 // Check fails if docs/reference/PROGRAM.md differs from the help of root and its subcommands. With
@@ -77,6 +79,7 @@ func describe(b *strings.Builder, c *cobra.Command) {
 		fmt.Fprintf(b, "\nExamples:\n%s\n", strings.TrimRight(c.Example, "\n"))
 	}
 	if c.HasAvailableLocalFlags() {
+		cli.ShortenBoolFlags(c.LocalFlags())
 		fmt.Fprintf(b, "\nFlags:\n%s", c.LocalFlags().FlagUsagesWrapped(100))
 	}
 	b.WriteString("```\n")

@@ -11,10 +11,12 @@ import (
 	"kineshim/status/alarm"
 )
 
-// catalog has explanations, sorted by name. It is the output of -o json.
+// catalog has explanations. It is the output of -o json.
 type catalog struct {
 	Codes  []codeEntry  `json:"codes"`
 	Alarms []alarmEntry `json:"alarms"`
+	Terms  []termEntry  `json:"terms"`
+	Alerts []termEntry  `json:"alerts"`
 }
 
 type codeEntry struct {
@@ -32,7 +34,7 @@ type alarmEntry struct {
 }
 
 func newCatalog(manual health.Manual) catalog {
-	var c catalog
+	c := catalog{Terms: glossary(manual), Alerts: alerts(manual)}
 	for _, check := range health.Checks {
 		explanation, _ := manual.Explain(check.Code) // every check is known
 		c.Codes = append(c.Codes, codeEntry{check.Code, check.Impact, check.Alarm, explanation})
@@ -59,20 +61,37 @@ func (c catalog) names() []string {
 	return slices.Compact(names)
 }
 
+// allNames returns the names of all entries, sorted.
+func (c catalog) allNames() []string {
+	names := c.names()
+	for _, e := range slices.Concat(c.Terms, c.Alerts) {
+		names = append(names, e.Name)
+	}
+
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
 // find returns the entries with these names, or all entries if there are no names.
 func (c catalog) find(names []string) (catalog, error) {
 	if len(names) == 0 {
 		return c, nil
 	}
 
-	known := c.names()
+	known := c.allNames()
+	if phrase := strings.Join(names, " "); slices.Contains(known, phrase) { // such as: in sync
+		names = []string{phrase}
+	}
 	for _, name := range names {
 		if !slices.Contains(known, name) {
 			return catalog{}, unknownName(name, names, known)
 		}
 	}
 
+	isOtherTerm := func(e termEntry) bool { return !slices.Contains(names, e.Name) }
 	return catalog{
+		Terms:  slices.DeleteFunc(slices.Clone(c.Terms), isOtherTerm),
+		Alerts: slices.DeleteFunc(slices.Clone(c.Alerts), isOtherTerm),
 		Codes: slices.DeleteFunc(slices.Clone(c.Codes), func(e codeEntry) bool {
 			return !slices.Contains(names, string(e.Code))
 		}),
@@ -93,10 +112,9 @@ func unknownName(name string, args, known []string) error {
 	}
 
 	if len(similar) == 0 {
-		return exitcode.Errorf(exitcode.Usage, "%q is no code or alarm kind of this release. To list them: shimctl explain",
-			name)
+		return exitcode.Errorf(exitcode.Usage, "%q is unknown to this release. To list what it knows: shimctl explain", name)
 	}
-	return exitcode.Errorf(exitcode.Usage, "%q is no code or alarm kind. Did you mean:\n  shimctl explain %s",
+	return exitcode.Errorf(exitcode.Usage, "%q is no code, alarm kind, term or alert. Did you mean:\n  shimctl explain %s",
 		name, strings.Join(similar, "\n  shimctl explain "))
 }
 

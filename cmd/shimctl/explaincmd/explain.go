@@ -1,4 +1,4 @@
-// Package explaincmd has the command explain, which looks up codes and alarm kinds.
+// Package explaincmd has the command explain, which looks up codes, alarm kinds, terms and alerts.
 package explaincmd
 
 import (
@@ -20,16 +20,19 @@ import (
 func NewExplain(a *command.App) *cobra.Command {
 	format := command.Table
 	cmd := &cobra.Command{
-		Use:         "explain [CODE | KIND]...",
-		Short:       "explain a problem's code, or a kind of alarm",
+		Use:         "explain [NAME]...",
+		Short:       "explain a problem's code, a kind of alarm, a term or an alert",
 		Annotations: map[string]string{command.OnlyHere: ""},
 		Long: `explain says what a code means, how to fix the problem, and which page of the installed manual has
 more. Codes appear in the status, on the status page, in alarms and in metrics. For a kind of alarm,
-it also lists the codes that cause it. Without an argument, it lists all codes and kinds.
+it also lists the codes that cause it. It knows the glossary's terms and Prometheus's alerts too.
+Without an argument, it lists all names.
 
 It needs neither root nor a running kineshim.`,
 		Example: `  shimctl explain member_unreachable
   shimctl explain workloads        a kind of alarm
+  shimctl explain in sync          a term
+  shimctl explain KineshimDown     an alert
   shimctl explain | grep -i disk
   shimctl explain -o json | jq -r '.codes[].code'`,
 		ValidArgsFunction: complete,
@@ -67,5 +70,5 @@ func explain(out io.Writer, manual health.Manual, names []string, format command
 
 func complete(_ *cobra.Command, _ []string, prefix string) ([]cobra.Completion, cobra.ShellCompDirective) {
 	differs := func(name string) bool { return !strings.HasPrefix(name, prefix) }
-	return slices.DeleteFunc(newCatalog("").names(), differs), cobra.ShellCompDirectiveNoFileComp
+	return slices.DeleteFunc(newCatalog("").allNames(), differs), cobra.ShellCompDirectiveNoFileComp
 }

@@ -9,6 +9,7 @@ import (
 	. "kineshim/cmd/shimctl/internal/clitest"
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
+	"kineshim/deploy"
 	"kineshim/internal/health"
 	"kineshim/testkit/testenv"
 )
@@ -56,7 +57,7 @@ func TestExplain_SuggestsEveryName(t *testing.T) {
 func TestExplain_UnknownName(t *testing.T) {
 	for _, name := range []string{"zebra", "", "_"} {
 		r := shimctl.Invoke(t, nil, "", "explain", "disk", name)
-		r.Expect(t, exitcode.Usage, "stderr: To list them: shimctl explain")
+		r.Expect(t, exitcode.Usage, "stderr: To list what it knows: shimctl explain")
 		if r.Stdout != "" {
 			t.Errorf("explain %q printed %q", name, r.Stdout)
 		}
@@ -102,6 +103,31 @@ func TestPrinter_KeepsCommandsOnOneLine(t *testing.T) {
 			if strings.Count(line, "`")%2 != 0 {
 				t.Errorf("with %d columns, a command is broken: %s", columns, line)
 			}
+		}
+	}
+}
+
+func TestExplain_TermsAndAlerts(t *testing.T) {
+	for typed, want := range map[string]string{
+		"solo":         "only the primary is known to be in sync",
+		"in sync":      "has every acknowledged write",
+		"exclusive":    "docs/set-up/workloads.md#exclusive-pods",
+		"armed":        "docs/understand/how-it-works.md#armed",
+		"KineshimDown": "KineshimDown (Prometheus alert)",
+	} {
+		shimctl.Invoke(t, nil, "", append([]string{"explain"}, strings.Fields(typed)...)...).Expect(t, exitcode.OK, want)
+	}
+	shimctl.Invoke(t, nil, "", "explain", "kineshimdown").Expect(t, exitcode.Usage, "stderr: explain KineshimDown\n")
+}
+
+func TestCatalog_HasEveryAlertAsPlainText(t *testing.T) {
+	all := newCatalog("").Alerts
+	if want := strings.Count(string(deploy.Alerts), "- alert: "); len(all) != want {
+		t.Errorf("got %d alerts, want %d", len(all), want)
+	}
+	for _, e := range all {
+		if e.Meaning == "" || e.Remedy == "" || strings.Contains(e.Meaning+e.Remedy, "{{") {
+			t.Errorf("%s: got %+v, want a meaning and a remedy without templates", e.Name, e.Explanation)
 		}
 	}
 }

@@ -34,8 +34,23 @@ func (p *printer) list() {
 		p.row(string(e.Kind), e.Meaning)
 	}
 
+	p.names("Terms:", p.all.Terms)
+	p.names("Prometheus alerts:", p.all.Alerts)
+
 	p.text.WriteString("\n")
 	p.text.Lines("", "For the fix: shimctl explain NAME")
+}
+
+// names writes a heading, and the entries' names as one paragraph.
+func (p *printer) names(heading string, entries []termEntry) {
+	var names []string
+	for _, e := range entries {
+		names = append(names, e.Name)
+	}
+
+	p.text.WriteString("\n")
+	p.text.Lines("", heading)
+	p.text.Lines("  ", strings.Join(slices.Compact(names), ", "))
 }
 
 // entries writes the whole explanations.
@@ -50,6 +65,16 @@ func (p *printer) entries(found catalog) {
 	for _, e := range found.Alarms {
 		p.explanation(string(e.Kind)+" (alarm kind)", e.Explanation)
 		p.causes(e.Codes)
+		p.text.WriteString("\n")
+	}
+
+	for _, e := range found.Terms {
+		p.explanation(e.Name+" (term)", e.Explanation)
+		p.text.WriteString("\n")
+	}
+
+	for _, e := range found.Alerts {
+		p.explanation(e.Name+" (Prometheus alert)", e.Explanation)
 		p.text.WriteString("\n")
 	}
 
