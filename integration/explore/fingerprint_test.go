@@ -118,8 +118,10 @@ func (h *hasher) add(pointers ...any) {
 func (h *hasher) addValue(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Struct:
-		for _, field := range v.Fields() {
-			h.addValue(field)
+		// Value.Fields also describes each field, which makes the search several times slower.
+		count := v.NumField()
+		for i := range count {
+			h.addValue(v.Field(i))
 		}
 	case reflect.Slice: // the WAL is hashed separately, and no rule reads the others
 	case reflect.String:
