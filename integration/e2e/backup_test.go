@@ -276,7 +276,7 @@ func TestBackup_SurvivesFaultsAndTheLossOfAllMachines(t *testing.T) {
 
 func TestBackupServers_VanishingDirectory(t *testing.T) {
 	if !long() {
-		t.Skip("make backup-test runs it")
+		t.Skip("run make backup-test")
 	}
 	dir := filepath.Join(sharedDir(t), "nas")
 	b := startBackedUp(t, config.Backup{To: dir}, time.Second)

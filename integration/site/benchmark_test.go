@@ -52,7 +52,7 @@ type samples map[string][]float64
 func TestPowerCutBenchmark(t *testing.T) {
 	rounds, _ := strconv.Atoi(os.Getenv("ROUNDS"))
 	if rounds == 0 {
-		t.Skip("make workloads-bench runs it")
+		t.Skip("run make workloads-bench")
 	}
 	s := newShop(t)
 	s.installIngress()

@@ -69,7 +69,7 @@ const bios = 25 * time.Second
 func TestSandbox(t *testing.T) {
 	stage := os.Getenv("SITE_STAGE")
 	if stage == "" {
-		t.Skip("make site runs it")
+		t.Skip("run make site")
 	}
 	if stage == "shop" {
 		s := newShop(t)

@@ -77,7 +77,7 @@ func newSwitchedOff(t *testing.T, image Image) *Site {
 	t.Helper()
 	s := &Site{t: t, began: time.Now(), files: os.Getenv("SITE_FILES"), build: os.Getenv("SITE_BUILD")}
 	if s.files == "" || s.build == "" {
-		t.Skip("make site-test runs it")
+		t.Skip("run make site-test")
 	}
 	var err error
 	s.Net, err = testnet.NewAt(netip.MustParseAddr("192.168.1.10"), "node1", "node2", "witness", "spare")
