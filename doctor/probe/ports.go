@@ -50,7 +50,9 @@ func (LocalPorts) Holders() map[int][]string {
 	if err != nil {
 		return nil
 	}
+	//lint:ignore SA1019 its replacement, sock_diag, needs a kernel module that small systems may lack
 	ipv4, _ := proc.NetTCP()
+	//lint:ignore SA1019 as above
 	ipv6, _ := proc.NetTCP6() // IPv6 may be disabled
 	ports := listeningPorts(slices.Concat(ipv4, ipv6))
 

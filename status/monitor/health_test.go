@@ -9,9 +9,6 @@ import (
 	"time"
 )
 
-//go:fix inline
-func lag(n uint64) *uint64 { return new(n) }
-
 // The nodes that load balancers ask.
 var (
 	servingPrimary = Health{Node: "a", Role: "primary", Primary: "a", Epoch: 3,
