@@ -9,4 +9,5 @@ import (
 func TestMain(m *testing.M) {
 	testenv.MostlyGarbage()
 	m.Run()
+	testenv.ShortenFileLog()
 }

@@ -41,6 +41,7 @@ var template struct {
 // Main runs a package's tests and removes the template afterwards.
 func Main(m *testing.M) {
 	code := m.Run()
+	testenv.ShortenFileLog()
 	if template.dir != "" {
 		os.RemoveAll(template.dir)
 	}
