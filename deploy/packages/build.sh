@@ -63,7 +63,7 @@ make_package() {
 	deploy/packages/stage.sh "$name" "$DIST/linux-$arch" "$root" /usr
 	"adapt_$format" "$name" "$root"
 	for script in preinst postinst prerm postrm; do
-		sed "s|@NAME@|$name|; s|@PREFIX@|/usr|" "deploy/packages/$script.sh" >"$work/$script.sh"
+		sed "s|@NAME@|$name|g; s|@PREFIX@|/usr|g" "deploy/packages/$script.sh" >"$work/$script.sh"
 	done
 	configuration "$name" "$arch" "$root" >"$work/nfpm.yaml"
 	"$NFPM" package --config "$work/nfpm.yaml" --packager "$format" --target "$file.new" >/dev/null

@@ -23,7 +23,7 @@ needs_links() { on_system && [[ $prefix != /usr && $prefix != /usr/local ]]; }
 # of versions that are installed afterwards, or 2 for an upgrade.
 run_script() {
 	on_system || return 0
-	sh -c "$(sed "s|@NAME@|$1|; s|@PREFIX@|$prefix|" "deploy/packages/$2.sh")" "$2" "$3"
+	sh -c "$(sed "s|@NAME@|$1|g; s|@PREFIX@|$prefix|g" "deploy/packages/$2.sh")" "$2" "$3"
 }
 
 # manifest NAME prints the path of the list of installed files.
