@@ -64,7 +64,9 @@ func (s *shop) receiveAlarms() {
 		defer s.inbox.mu.Unlock()
 		s.inbox.all = append(s.inbox.all, m)
 	})
-	s.Node1.Run("echo 'alarms: {webhooks: [{url: \"http://" + router + ":8081\"}]}' | shimctl config set --yes")
+
+	const yes = "$(shimctl config set --help | grep -om1 -e --yes)" // the previous release lacks the flag
+	s.Node1.Run("echo 'alarms: {webhooks: [{url: \"http://" + router + ":8081\"}]}' | shimctl config set " + yes)
 }
 
 // watchApplications adds alarms, and the applications as the standing check's client.
