@@ -58,7 +58,7 @@ up and what to do, and manages applications, backups and maintenance. Run it on 
   shimctl doctor                               check this server, and suggest fixes
   shimctl workloads                            show which applications survive a server's failure
   shimctl database create shop                 create a database for an application
-  shimctl backup setup s3://my-bucket/shop     back up continuously
+  shimctl backup setup /mnt/nas/kineshim       back up continuously, here to a NAS
   shimctl backup restore --database shop       restore that database from the backup
   shimctl maintenance restart                  restart both servers in turn
   shimctl promote node2                        switch over to node2, without losing writes
