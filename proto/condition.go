@@ -17,7 +17,7 @@ func conditionMessage(c health.Condition) *Condition {
 		Code: string(c.Code), Subject: c.Subject, Status: string(c.Status), Impact: string(c.Impact),
 		Summary: c.Summary, Details: c.Details, Remedy: c.Remedy, Waiting: c.Waiting,
 		Observer: c.Observer, ImpliedBy: string(c.ImpliedBy), Unsupported: c.Unsupported, Disabled: c.Disabled,
-		AgeMs: c.Age.Milliseconds(), AtUnixMilli: unixMilliOrZero(c.At),
+		AgeMs: c.Age.Milliseconds(), AtUnixMilli: UnixMilli(c.At),
 		Applications: c.Applications, Updates: c.Updates, Defers: c.Defers, Runs: c.Runs,
 		CallsFrom: c.CallsFrom, SiteUnreachable: c.SiteUnreachable, NoCarrier: c.NoCarrier,
 
@@ -30,7 +30,7 @@ func conditionMessage(c health.Condition) *Condition {
 		Restores: convertEach(c.Restores, func(r health.Restore) *VolumeRestore {
 			return &VolumeRestore{
 				Claim: r.Claim, Released: r.Released,
-				AtUnixMilli: unixMilliOrZero(r.At), BackupUnixMilli: unixMilliOrZero(r.BackupAt),
+				AtUnixMilli: UnixMilli(r.At), BackupUnixMilli: UnixMilli(r.BackupAt),
 			}
 		}),
 	}
@@ -67,7 +67,8 @@ func convertEach[From, To any](all []From, convert func(From) To) (converted []T
 	return converted
 }
 
-func unixMilliOrZero(t time.Time) int64 {
+// UnixMilli converts a time for a message, in which 0 means none.
+func UnixMilli(t time.Time) int64 {
 	if t.IsZero() {
 		return 0
 	}

@@ -2,7 +2,6 @@ package report
 
 import (
 	"strings"
-	"time"
 
 	"kineshim/failover/datanode"
 	"kineshim/failover/decide"
@@ -87,10 +86,11 @@ func integrity(node *datanode.Node, v *datanode.View) *pb.Integrity {
 	d, table := &v.Postgres.Data, &v.Run.Table
 	i := &pb.Integrity{
 		DamageScope: d.Damage.Scope().String(), Damage: d.Damage.Worst().What, Disk: node.DiskName,
-		VerifiedUnixMilli: unixMilli(d.Verified.At), KeysVerified: d.Verified.Keys,
+		VerifiedUnixMilli: pb.UnixMilli(d.Verified.At), KeysVerified: d.Verified.Keys,
 		Scrub: Progress(v.Scrubs.Progress), ScrubError: v.Scrubs.Failure, ScrubRemedy: v.Scrubs.Remedy,
-		RepairedUnixMilli: unixMilli(d.Repair.At), Repaired: d.Repair.What, TablePending: v.ExtentPending(),
-		WithdrawnUnixMilli: unixMilli(d.Repair.WithdrawnAt), Withdrawn: d.Repair.Withdrawn, SetAside: v.Repairs.SetAside,
+		RepairedUnixMilli: pb.UnixMilli(d.Repair.At), Repaired: d.Repair.What, TablePending: v.ExtentPending(),
+		WithdrawnUnixMilli: pb.UnixMilli(d.Repair.WithdrawnAt), Withdrawn: d.Repair.Withdrawn,
+		SetAside: v.Repairs.SetAside,
 		Findings: damagepb.Findings(d.Damage),
 	}
 	obstacle, cause := v.RepairObstacle(v.Now)
@@ -102,13 +102,6 @@ func integrity(node *datanode.Node, v *datanode.View) *pb.Integrity {
 		i.TableRow, i.TableAccess, i.TableLsn = e.Row, e.Access, uint64(e.LSN)
 	}
 	return i
-}
-
-func unixMilli(t time.Time) int64 {
-	if t.IsZero() {
-		return 0
-	}
-	return t.UnixMilli()
 }
 
 // roleText returns the role for operators and for the other data node, naming any long-running
