@@ -52,7 +52,7 @@ func TestRun_ReportsChecksInFixedOrder(t *testing.T) {
 		t.Errorf("order of the checks: %v, want %v", got, want)
 	}
 	if r.Node != "a" || r.Other != "b" || r.Cluster != "" || !r.Failed ||
-		r.Count(finding.OK)+r.Count(finding.Warn)+r.Count(finding.Fail) != len(r.Findings) {
+		r.Count(finding.OK)+r.Count(finding.Warn)+r.Count(finding.Fail)+r.Skipped() != len(r.Findings) {
 		t.Errorf("%+v", r)
 	}
 	b, err := json.Marshal(r.Findings[0])

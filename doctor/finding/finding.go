@@ -77,11 +77,18 @@ func (r *Report) Add(found []Finding) {
 	}
 }
 
-// Count returns the number of findings with the level.
+// Count returns the number of findings with the level, except for those that were skipped.
 func (r *Report) Count(l Level) int {
+	return r.countWhere(func(f Finding) bool { return f.Level == l && !f.Skipped })
+}
+
+// Skipped returns the number of findings that tested nothing.
+func (r *Report) Skipped() int { return r.countWhere(func(f Finding) bool { return f.Skipped }) }
+
+func (r *Report) countWhere(matches func(Finding) bool) int {
 	n := 0
 	for _, f := range r.Findings {
-		if f.Level == l {
+		if matches(f) {
 			n++
 		}
 	}

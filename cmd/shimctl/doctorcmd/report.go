@@ -98,12 +98,8 @@ func verdict(r finding.Report) string {
 		who += " of cluster " + r.Cluster
 	}
 
-	outcomes := map[string]int{}
-	for _, f := range r.Findings {
-		outcomes[f.Outcome()]++
-	}
 	counts := fmt.Sprintf("%s: failed: %d, warnings: %d, ok: %d, skipped: %d.",
-		who, outcomes["FAIL"], outcomes["warn"], outcomes["ok"], outcomes["skip"])
+		who, r.Count(finding.Fail), r.Count(finding.Warn), r.Count(finding.OK), r.Skipped())
 	if r.Other == "" {
 		return counts
 	}
