@@ -95,6 +95,8 @@ for name in "${packages[@]}"; do
 	expect "$name's configuration is root's, and readable for it" is "$(owner /etc/$name)" "root:$name 750"
 	expect "$name.service is enabled" test -L "$system/etc/systemd/system/multi-user.target.wants/$name.service"
 	expect "systemd-analyze finds no fault in $name.service" is "$(in_system systemd-analyze verify $name.service 2>&1)" ""
+	expect "$name's scripts have no placeholder left" \
+		is "$(grep -h '@[A-Z]*@' "$system/var/lib/dpkg/info/$name".{pre,post}{inst,rm} 2>&1)" ""
 	expect "$name.service is hardened" score "$name"
 	tail -1 "$root/$name.security"
 done
