@@ -72,9 +72,7 @@ func previewForcedPromotion(n *datanode.Node) *pb.PreviewForceResponse {
 			"Bring back either of them; shimctl status on %[1]s shows the next step", n.Self, n.Other, in.TheWitness())
 	}
 	r := &pb.PreviewForceResponse{Possible: true, PrimarySilentMs: -1}
-	if t := v.Run.Obs.NewestCommit; !t.IsZero() {
-		r.NewestUnixMilli = t.UnixMilli()
-	}
+	r.NewestUnixMilli = pb.UnixMilli(v.Run.Obs.NewestCommit)
 	if p != nil {
 		r.PrimarySilentMs = v.Now.Sub(v.Peer.At).Milliseconds()
 		// Positions in two different databases can't be compared, and a stopped PostgreSQL reports none.

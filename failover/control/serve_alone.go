@@ -74,9 +74,7 @@ func previewAlone(
 				Address: loner.Address(m.Name)})
 		}
 	}
-	if t := v.Run.Obs.NewestCommit; !t.IsZero() {
-		r.NewestUnixMilli = t.UnixMilli()
-	}
+	r.NewestUnixMilli = pb.UnixMilli(v.Run.Obs.NewestCommit)
 	aloneLoss(v, &known, r)
 	r.Reason = aloneRefused(v, &rec, verdict, survivor, doubt)
 	r.Possible = r.Reason == ""

@@ -49,10 +49,9 @@ func (c controlWithHealth) addIncidents(h *pb.HistoryResponse) {
 	incidents, v := c.alarms.Incidents()
 	for _, in := range incidents {
 		from, until := in.Period()
-		one := &pb.Incident{FromUnixMilli: from.UnixMilli(), Story: in.Story(v.Record, time.Now()), Do: in.Remedies(v.Report)}
-		if !until.IsZero() {
-			one.UntilUnixMilli = until.UnixMilli()
-		}
-		h.Incidents = append(h.Incidents, one)
+		h.Incidents = append(h.Incidents, &pb.Incident{
+			FromUnixMilli: from.UnixMilli(), UntilUnixMilli: pb.UnixMilli(until),
+			Story: in.Story(v.Record, time.Now()), Do: in.Remedies(v.Report),
+		})
 	}
 }
