@@ -8,6 +8,7 @@ import (
 
 	"kineshim/backup/catalog"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	pb "kineshim/proto"
 )
 
@@ -19,19 +20,19 @@ const (
 
 // summaries has an entry for each of the backup's checks.
 var summaries = map[health.Code]string{
-	health.BackupBehind:        "The backup is behind.",
-	health.BackupDamaged:       "The backup has failed its verification.",
-	health.BackupUnverified:    "The backup has not been verified for over two days.",
-	health.BackupConfigFailing: "The configuration is not being backed up.",
-	health.BackupDumpFailing:   "An application database is not being backed up.",
-	health.BackupDumpUnusable:  "The dump of an application database can't be fully restored.",
-	health.BackupIncomplete:    "The backup is incomplete.",
-	health.BackupOneServer:     "Only one server can make backups.",
-	health.BackupDiverged:      "The servers were rolled back, and lack writes that the backup has.",
+	healthcode.BackupBehind:        "The backup is behind.",
+	healthcode.BackupDamaged:       "The backup has failed its verification.",
+	healthcode.BackupUnverified:    "The backup has not been verified for over two days.",
+	healthcode.BackupConfigFailing: "The configuration is not being backed up.",
+	healthcode.BackupDumpFailing:   "An application database is not being backed up.",
+	healthcode.BackupDumpUnusable:  "The dump of an application database can't be fully restored.",
+	healthcode.BackupIncomplete:    "The backup is incomplete.",
+	healthcode.BackupOneServer:     "Only one server can make backups.",
+	healthcode.BackupDiverged:      "The servers were rolled back, and lack writes that the backup has.",
 }
 
 func problem(code health.Code, text string) health.Condition {
-	return health.Fail(code, "", "%s", summaries[code]).Because(text).
+	return health.Fail(code, "", nil).Say("%s", summaries[code]).Because(text).
 		Do("fix the cause, and then check the backup on either server: sudo shimctl backup verify")
 }
 
@@ -67,9 +68,9 @@ func (m *Manager) conditions(s *pb.BackupStatus, behind, unverified string, now 
 		case succeeded:
 			return health.Condition{Code: code, Status: health.OK, At: at}
 		case s.GetError() != "":
-			return health.Unsure(code, "", "The backup is retrying after an error: "+s.GetError())
+			return health.Unsure(code, "", nil).Say("%s", "The backup is retrying after an error: "+s.GetError())
 		}
-		return health.Unsure(code, "", "The backup has not got that far yet.")
+		return health.Unsure(code, "", nil).Say("The backup has not got that far yet.")
 	}
 	overdue := func(f failure, prefix string) string {
 		if !f.lasts(minOverdue, now) {
@@ -89,14 +90,14 @@ func (m *Manager) conditions(s *pb.BackupStatus, behind, unverified string, now 
 		access, able = h.probe, h.probe.succeeded()
 	}
 	all := health.Report{
-		check(health.BackupDamaged, h.damage, err == nil, verified),
-		check(health.BackupIncomplete, h.incomplete, h.config.succeeded(), time.Time{}),
-		check(health.BackupUnverified, unverified, err == nil, verified),
-		check(health.BackupBehind, behind, uploads, uploaded),
-		check(health.BackupConfigFailing, overdue(h.config, configFailingPrefix), h.config.succeeded(), time.Time{}),
-		check(health.BackupDumpFailing, overdue(h.dump, dumpFailingPrefix), h.dump.succeeded(), time.Time{}),
-		check(health.BackupDumpUnusable, unusable, loaded, time.Time{}),
-		check(health.BackupOneServer, overdue(access, "only one server can make backups: "+m.Node+": "),
+		check(healthcode.BackupDamaged, h.damage, err == nil, verified),
+		check(healthcode.BackupIncomplete, h.incomplete, h.config.succeeded(), time.Time{}),
+		check(healthcode.BackupUnverified, unverified, err == nil, verified),
+		check(healthcode.BackupBehind, behind, uploads, uploaded),
+		check(healthcode.BackupConfigFailing, overdue(h.config, configFailingPrefix), h.config.succeeded(), time.Time{}),
+		check(healthcode.BackupDumpFailing, overdue(h.dump, dumpFailingPrefix), h.dump.succeeded(), time.Time{}),
+		check(healthcode.BackupDumpUnusable, unusable, loaded, time.Time{}),
+		check(healthcode.BackupOneServer, overdue(access, "only one server can make backups: "+m.Node+": "),
 			able, time.Time{}),
 		m.job.divergence(),
 	}
@@ -115,7 +116,7 @@ func (m *Manager) keptLocks(s *pb.BackupStatus) health.Report {
 		return nil
 	}
 
-	return health.Report{health.Fail(health.BackupDumpBlocking, "",
+	return health.Report{health.Fail(healthcode.BackupDumpBlocking, "", nil).Say(
 		"The dump of %s has yielded %d times in a row, so the next one keeps its locks: schema changes wait for it.",
 		strings.Join(names, ", "), maxYields)}
 }
@@ -123,7 +124,7 @@ func (m *Manager) keptLocks(s *pb.BackupStatus) health.Report {
 // divergence fails from a rollback until the table has a new lineage ID. Until then, clients may have
 // seen its revisions with other content. The caller holds the manager's mu.
 func (j *job) divergence() health.Condition {
-	const code = health.BackupDiverged
+	const code = healthcode.BackupDiverged
 	origin, diverged := j.stored.Divergence(j.history)
 	switch last := j.handover.report.GetStatus(); {
 	case diverged:
@@ -132,10 +133,10 @@ func (j *job) divergence() health.Condition {
 	case last != nil:
 		return Conditions(last).Get(code, "")
 	default:
-		return health.Unsure(code, "", "The backup has not been compared with the live data yet.")
+		return health.Unsure(code, "", nil).Say("The backup has not been compared with the live data yet.")
 	}
 	const restore = "stop k3s on both servers, and run on the primary: sudo shimctl backup restore --history "
-	return health.Fail(code, "", "%s", summaries[code]).
+	return health.Fail(code, "", nil).Say("%s", summaries[code]).
 		Because(fmt.Sprintf("the servers were rolled back before %s. The writes that they lost are kept in the "+
 			"backup's history %s", catalog.Format(origin.Time), origin.Parent())).
 		Do("to keep the present data, under revisions that no client has seen, "+restore+string(j.history),

@@ -12,6 +12,7 @@ import (
 	"kineshim/backup/catalog"
 	"kineshim/internal/config"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	pb "kineshim/proto"
 )
 
@@ -67,10 +68,10 @@ func (h *outcomes) adopt(theirs health.Report, now time.Time) {
 	}
 	*h = outcomes{
 		read: h.read, upload: h.upload, alone: h.alone, probe: h.probe, damageFound: h.damageFound,
-		damage: problem(health.BackupDamaged), unverified: problem(health.BackupUnverified),
-		incomplete: problem(health.BackupIncomplete),
-		config:     overdue(health.BackupConfigFailing, configFailingPrefix),
-		dump:       overdue(health.BackupDumpFailing, dumpFailingPrefix),
+		damage: problem(healthcode.BackupDamaged), unverified: problem(healthcode.BackupUnverified),
+		incomplete: problem(healthcode.BackupIncomplete),
+		config:     overdue(healthcode.BackupConfigFailing, configFailingPrefix),
+		dump:       overdue(healthcode.BackupDumpFailing, dumpFailingPrefix),
 	}
 	if h.damage == "" {
 		h.damageFound = now // so it is the time at which the problem appeared
@@ -93,7 +94,7 @@ func (m *Manager) Status() *pb.BackupStatus {
 		own, other = other, own
 	}
 	// Only the other node knows whether it could take over.
-	second, conditions := Conditions(other).Get(health.BackupOneServer, ""), Conditions(own)
+	second, conditions := Conditions(other).Get(healthcode.BackupOneServer, ""), Conditions(own)
 	if m.uploading && peer.GetUploading() || second.Status != health.OK {
 		own.Error = cmp.Or(own.GetError(), other.GetError())
 	}
@@ -116,9 +117,9 @@ func (m *Manager) ownStatus(now time.Time) *pb.BackupStatus {
 	}
 	s, j := &pb.BackupStatus{Destination: cfg.Backup.To, Unlisted: true}, m.job
 	if j == nil {
-		c := health.Unsure(health.BackupBehind, "", "The data isn't loaded on "+m.Node+".")
+		c := health.Unsure(healthcode.BackupBehind, "", nil).Say("%s", "The data isn't loaded on "+m.Node+".")
 		if cfg.BackupKeyFile == "" {
-			c = problem(health.BackupBehind,
+			c = problem(healthcode.BackupBehind,
 				"backups have a destination but no key, so none are made: run shimctl backup setup")
 		}
 		setConditions(s, health.Report{c})

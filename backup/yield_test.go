@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	pb "kineshim/proto"
 )
 
@@ -24,7 +24,7 @@ func (c *cluster) awaitYields(n int64) {
 func (c *cluster) expectKeptLocks(want bool) {
 	c.Helper()
 	s := c.healthy()
-	if got := Conditions(s).Get(health.BackupDumpBlocking, "").Fails(); got != want || s.GetError() != "" {
+	if got := Conditions(s).Get(healthcode.BackupDumpBlocking, "").Fails(); got != want || s.GetError() != "" {
 		c.Fatalf("after %d yields, the status is %v; want kept locks: %v, and no error", c.yields.Load(), s, want)
 	}
 }

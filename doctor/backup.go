@@ -6,6 +6,7 @@ import (
 	"kineshim/doctor/finding"
 	"kineshim/internal/config"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/proto"
 	"kineshim/status/alarm"
 	"kineshim/status/checks"
@@ -40,7 +41,9 @@ func (n *node) checkBackup() []finding.Finding {
 	return f.All
 }
 
-func isAboutBackup(c health.Condition) bool { return alarm.Kind(c.Code.Check().Alarm) == alarm.Backup }
+func isAboutBackup(c health.Condition) bool {
+	return alarm.Kind(healthcode.Lookup(c.Code).Alarm) == alarm.Backup
+}
 
 func describeBackup(b *proto.BackupStatus, now time.Time) string {
 	text := b.GetDestination() + ": all changes are stored"

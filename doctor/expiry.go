@@ -12,7 +12,7 @@ import (
 
 	"kineshim/doctor/finding"
 	"kineshim/internal/fsutil"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/pki"
 	"kineshim/internal/pki/clientcerts"
 	"kineshim/k3s/k3sconfig"
@@ -132,10 +132,10 @@ func (m manualCertificates) check(f *finding.Group, now time.Time) {
 	switch left := first.NotAfter.Sub(now); {
 	case left <= 0 && m.ofK3s:
 		f.Fail(cmp.Or(m.onceExpired, m.remedy), "%s expired on %s", path, date)
-		f.Violates(health.K3sCertificateExpired)
+		f.Violates(healthcode.K3sCertificateExpired)
 	case left < notice:
 		f.Warn(m.remedy, "%s is valid only until %s", path, date)
-		f.Violates(health.RenewalDue)
+		f.Violates(healthcode.RenewalDue)
 	case m.ofK3s:
 		f.OK("%s is valid until %s", path, date)
 	}

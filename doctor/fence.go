@@ -11,7 +11,7 @@ import (
 	"kineshim/doctor/access"
 	"kineshim/doctor/finding"
 	"kineshim/internal/config"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/proto"
 	"kineshim/workloads/fence"
 )
@@ -58,7 +58,7 @@ func (n *node) checkSwitch(ctx context.Context, files access.Files, name string,
 		// The agent must not get a file that only root can read.
 		f.Fail("let the service's user read that file; sudo shimctl doctor shows how",
 			"%s's switch can't be used, because the service can't read %s", name, cfg.OptionsFile)
-		f.Violates(health.PowerSwitchTrouble)
+		f.Violates(healthcode.PowerSwitchTrouble)
 		return f.All
 	case uid != n.user.UID:
 		s = s.As(n.user.Credential())
@@ -69,11 +69,11 @@ func (n *node) checkSwitch(ctx context.Context, files access.Files, name string,
 			name, checkTimeout)
 	case err != nil:
 		f.Fail("check the switch and workloads.fence."+name+"; see docs/set-up/fencing.md", "%s's switch: %v", name, err)
-		f.Violates(health.PowerSwitchTrouble)
+		f.Violates(healthcode.PowerSwitchTrouble)
 	case off && n.isRunning(name):
 		f.Fail("fix workloads.fence."+name+" now: with this switch, a pod could run twice",
 			"%s's switch reports off, but %s is running: it is not that server's only power source", name, name)
-		f.Violates(health.PowerSwitchTrouble)
+		f.Violates(healthcode.PowerSwitchTrouble)
 	case off:
 		f.Warn("when "+name+" should start: sudo shimctl node on "+name, "%s's switch is off", name)
 	default:

@@ -7,6 +7,7 @@ import (
 	"kineshim/doctor/finding"
 	"kineshim/internal/config"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/k3s/k3sconfig"
 	"kineshim/k3s/k3smove"
 )
@@ -31,10 +32,10 @@ func FindRenewals(cfg config.Node, root string, now, deadline time.Time) (r Rene
 	}
 
 	for _, group := range all {
-		due := group.violates(now, health.RenewalDue, health.K3sCertificateExpired)
+		due := group.violates(now, healthcode.RenewalDue, healthcode.K3sCertificateExpired)
 		if due && group.renewedAtStart {
 			r.RestartK3s = true
-			due = group.violates(deadline, health.K3sCertificateExpired)
+			due = group.violates(deadline, healthcode.K3sCertificateExpired)
 		}
 		r.NeedOperator = r.NeedOperator || due
 	}

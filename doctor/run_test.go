@@ -15,6 +15,7 @@ import (
 	"kineshim/doctor/finding"
 	"kineshim/doctor/probe"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/postgres/pgexec"
 	"kineshim/proto"
 	"kineshim/status/checks"
@@ -132,12 +133,12 @@ func TestRun_ShowsASubmittedProblemOnceForEachServer(t *testing.T) {
 		p.Systemd.(fakeSystemd)[ourUnit]["UnitFileState"] = state
 		st := runningStatus()
 		checks.Publish(st, health.Report{
-			health.Fail(health.UnitDisabled, "a", "Disabled."), health.Fail(health.UnitDisabled, "b", "Disabled."),
+			health.Fail(healthcode.UnitDisabled, "a", nil).Say("Disabled."), health.Fail(healthcode.UnitDisabled, "b", nil).Say("Disabled."),
 		})
 		p.StatusOf = func(context.Context, string) (*proto.StatusResponse, error) { return st, nil }
 		var got []string
 		for _, f := range Run(t.Context(), n.path, p).Findings {
-			if f.Code == health.UnitDisabled {
+			if f.Code == healthcode.UnitDisabled {
 				got = append(got, f.Check)
 			}
 		}

@@ -9,6 +9,7 @@ import (
 
 	"kineshim/doctor/finding"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/proto"
 	"kineshim/status/checks"
 )
@@ -52,14 +53,14 @@ func (n *node) checkDaemon(statusErr error, version string) []finding.Finding {
 func addConditions(f *finding.Group, r health.Report) {
 	for _, c := range slices.Concat(r.Problems(), r.Notices()) {
 		level := finding.Warn
-		if c.Impact.IsOutage() || c.Code == health.DataDamaged || c.Code == health.MemberExcluded && !r.Serving() {
+		if c.Impact.IsOutage() || c.Code == healthcode.DataDamaged || c.Code == healthcode.MemberExcluded && !r.Serving() {
 			level = finding.Fail
 		}
 		do := cmp.Or(strings.Join(c.Remedy, "\n"), "shimctl status shows this warning until it is fixed")
 		lines := append([]string{c.Summary + " [" + string(c.Code) + "]"}, c.Details...)
 		f.Add(level, do, "%s", strings.Join(lines, "\n"))
 		f.Violates(c.Code)
-		if c.Code.Check().Unit == health.ChecksUnit {
+		if healthcode.Lookup(c.Code).Unit == healthcode.ChecksUnit {
 			f.All[len(f.All)-1].SubmittedBy = c.Subject
 		}
 	}

@@ -9,10 +9,10 @@ import (
 
 	"kineshim/doctor/doctortest"
 	"kineshim/doctor/finding"
-	"kineshim/internal/health"
-	"kineshim/internal/health/healthtest"
+	"kineshim/internal/health/healthcode"
 	"kineshim/status/checks"
 	"kineshim/status/checks/checkstest"
+	"kineshim/status/healthtest"
 )
 
 func TestDaemon_Findings(t *testing.T) {
@@ -63,7 +63,7 @@ func TestDaemon_Findings(t *testing.T) {
 
 // Whatever a check finds, doctor shows it once.
 func TestDaemon_ShowsEveryCode(t *testing.T) {
-	for _, check := range health.Checks {
+	for _, check := range healthcode.Checks {
 		n := newNode(t)
 		n.status = runningStatus()
 		checks.Publish(n.status, healthtest.Report(check))

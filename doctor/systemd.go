@@ -8,7 +8,7 @@ import (
 	"kineshim/doctor/access"
 	"kineshim/doctor/finding"
 	"kineshim/doctor/probe"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/process/service"
 )
 
@@ -63,7 +63,7 @@ func (n *node) checkSystemd(kubernetes map[string]probe.Unit, unitErr error) []f
 		f.Warn("systemctl enable kineshim", "%s is %s: kineshim doesn't start at boot", ourUnit,
 			orNothing(u["UnitFileState"]))
 		if u.Disabled() {
-			f.Violates(health.UnitDisabled)
+			f.Violates(healthcode.UnitDisabled)
 		}
 	case u["ActiveState"] == "failed" || u["SubState"] == "auto-restart":
 		f.Fail("journalctl -u kineshim -n 50", "%s keeps failing (%s, %s, result %s)", ourUnit,
@@ -86,7 +86,7 @@ func (n *node) checkSystemd(kubernetes map[string]probe.Unit, unitErr error) []f
 		checkOrder(&f, name, kubernetes[name])
 		if u := kubernetes[name]; u.Running() && u.Disabled() {
 			f.Warn("systemctl enable "+name, "%s is running, but doesn't start at boot", name)
-			f.Violates(health.UnitDisabled)
+			f.Violates(healthcode.UnitDisabled)
 		}
 	}
 	return f.All

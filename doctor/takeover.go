@@ -11,6 +11,7 @@ import (
 	"kineshim/doctor/kubecheck"
 	"kineshim/internal/config"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/rootjob"
 )
 
@@ -27,29 +28,29 @@ type need struct {
 
 var needs = []need{
 	{run: (*node).checkOtherSwitch, sparing: true, summaries: map[health.Code]string{
-		health.PowerSwitchTrouble: "%s can't rely on the other server's power switch.",
+		healthcode.PowerSwitchTrouble: "%s can't rely on the other server's power switch.",
 	}},
 	{run: ofKubernetes(kubecheck.Server.CheckAddonsIfPodsMove), summaries: map[health.Code]string{
-		health.AddonsNotSpread: "DNS or ingress depends on a single node, as seen by %s.",
+		healthcode.AddonsNotSpread: "DNS or ingress depends on a single node, as seen by %s.",
 	}},
 	{run: ofKubernetes(kubecheck.Server.CheckK3sStart), summaries: map[health.Code]string{
-		health.SecretsKeyUnshared: "The key for Secrets on %s isn't shared with the other server.",
-		health.K3sOptionsDiffer:   "k3s's options on %s differ from the other server's.",
-		health.K3sVersionsDiffer:  "k3s on %s is older than on the other server.",
-		health.K3sCannotStart:     "k3s on %s would fail at its next start.",
+		healthcode.SecretsKeyUnshared: "The key for Secrets on %s isn't shared with the other server.",
+		healthcode.K3sOptionsDiffer:   "k3s's options on %s differ from the other server's.",
+		healthcode.K3sVersionsDiffer:  "k3s on %s is older than on the other server.",
+		healthcode.K3sCannotStart:     "k3s on %s would fail at its next start.",
 	}},
 	{
 		run: func(n *node, _ context.Context, _ Probes) []finding.Finding {
 			return n.checkSystemd(n.kubernetes, n.unitErr)
 		},
-		summaries: map[health.Code]string{health.UnitDisabled: "A service on %s wouldn't start after a power cut."},
+		summaries: map[health.Code]string{healthcode.UnitDisabled: "A service on %s wouldn't start after a power cut."},
 	},
 	{
 		run:     func(n *node, _ context.Context, p Probes) []finding.Finding { return n.checkExpiry(p.root()) },
 		sparing: true,
 		summaries: map[health.Code]string{
-			health.RenewalDue:            "A certificate on %s must be renewed soon.",
-			health.K3sCertificateExpired: "A certificate of k3s on %s has expired.",
+			healthcode.RenewalDue:            "A certificate on %s must be renewed soon.",
+			healthcode.K3sCertificateExpired: "A certificate of k3s on %s has expired.",
 		},
 	},
 }
@@ -141,7 +142,7 @@ func (f *Feed) round(ctx context.Context, _ *rootjob.Daemon) (ready health.Repor
 
 func (n need) conditions(self string, found []finding.Finding) (all health.Report) {
 	for code, summary := range n.summaries {
-		all = append(all, conditionOf(health.Fail(code, self, summary, self), found))
+		all = append(all, conditionOf(health.Fail(code, self, nil).Say(summary, self), found))
 	}
 	return all
 }
@@ -161,7 +162,7 @@ func conditionOf(c health.Condition, found []finding.Finding) health.Condition {
 	}
 	doubt := slices.IndexFunc(found, func(f finding.Finding) bool { return f.Inconclusive })
 	if len(c.Details) == 0 && doubt >= 0 {
-		return health.Unsure(c.Code, c.Subject, found[doubt].Found)
+		return health.Unsure(c.Code, c.Subject, nil).Say("%s", found[doubt].Found)
 	}
 	return c.PassIfEmpty()
 }

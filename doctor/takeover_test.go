@@ -8,6 +8,7 @@ import (
 
 	"kineshim/doctor/doctortest"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // changingSystemd gives kineshim's unit one state after the other, and keeps the last. "" is an error.
@@ -59,12 +60,12 @@ func TestFeed_SubmitsOnlyWhatIsConfirmed(t *testing.T) {
 			}
 		}
 
-		for _, check := range health.Checks {
+		for _, check := range healthcode.Checks {
 			want := []health.Status{health.OK}
-			if check.Code == health.UnitDisabled {
+			if check.Code == healthcode.UnitDisabled {
 				want = c.want
 			}
-			isDoctors := check.Unit == health.ChecksUnit && check.Code != health.PodsNotHeld
+			isDoctors := check.Unit == healthcode.ChecksUnit && check.Code != healthcode.PodsNotHeld
 			if isDoctors && !slices.Equal(got[check.Code], want) {
 				t.Errorf("%s: %s was %v, want %v", name, check.Code, got[check.Code], want)
 			}

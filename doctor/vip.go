@@ -13,7 +13,7 @@ import (
 	"kineshim/doctor/finding"
 	"kineshim/doctor/kubecheck"
 	"kineshim/internal/config"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/netio/hostcache"
 	"kineshim/proto"
 	"kineshim/vip"
@@ -64,7 +64,7 @@ func (n *node) checkVIP(ctx context.Context, f *finding.Group, host vip.Host, v 
 	s, err := vip.Inspect(ctx, host, wanted, n.memberAddresses()...)
 	addr := p.Addr().String()
 	// Only the daemon knows which interface had the subnet before it lost its carrier.
-	link, isUnplugged := strings.CutSuffix(n.ownVIP(addr).GetProblem(), health.PhraseNoCarrier)
+	link, isUnplugged := strings.CutSuffix(n.ownVIP(addr).GetProblem(), healthcode.PhraseNoCarrier)
 
 	switch {
 	case errors.Is(err, vip.ErrNoInterface) && isUnplugged:

@@ -15,6 +15,7 @@ import (
 	"kineshim/enroll/setup"
 	"kineshim/internal/bytesize"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/pki/clientcerts"
 	"kineshim/internal/record"
 	pb "kineshim/proto"
@@ -394,7 +395,7 @@ func joinProgress(ctx context.Context, control pb.ControlClient) (line string, _
 }
 
 // joinChecks are about what a new server may lack. Others fail until its k3s has started.
-var joinChecks = []health.Code{health.SettingsUnapplied, health.RestartNeeded, health.PackageMissing}
+var joinChecks = []health.Code{healthcode.SettingsUnapplied, healthcode.RestartNeeded, healthcode.PackageMissing}
 
 // ownWarnings returns a line for each cause and remedy of what is wrong with this server.
 func ownWarnings(st *pb.StatusResponse) string {

@@ -7,7 +7,7 @@ import (
 
 	"kineshim/internal/cli/witnesspipe"
 	"kineshim/internal/config"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	pb "kineshim/proto"
 	"kineshim/raftwitness/join"
 )
@@ -46,7 +46,7 @@ func pipeInstructions(address string) string {
 // awaitedWitness returns the address of a remote witness, if only its enrollment is left to do.
 func awaitedWitness(st *pb.StatusResponse) (address string, awaited bool) {
 	witness := st.Member(st.WitnessName())
-	notJoined := health.Exclusion(witness.GetExclusion()) == health.NotJoined
+	notJoined := healthcode.Exclusion(witness.GetExclusion()) == healthcode.NotJoined
 	streaming := st.Member(st.GetNode()).GetState().GetStreaming()
 	return witness.GetRemoteAddress(), witness.GetRemote() && notJoined && streaming
 }

@@ -3,11 +3,11 @@ package proto
 import (
 	"time"
 
-	"kineshim/internal/health"
+	"kineshim/internal/health/appstatus"
 )
 
 // Applications converts the rows; nil if they aren't watched.
-func Applications(a health.Applications) *ApplicationList {
+func Applications(a appstatus.Applications) *ApplicationList {
 	if !a.Watched {
 		return nil
 	}
@@ -25,13 +25,13 @@ func Applications(a health.Applications) *ApplicationList {
 }
 
 // ApplicationsOf reverses Applications.
-func ApplicationsOf(list *ApplicationList) health.Applications {
-	a := health.Applications{Watched: list != nil, Unknown: list.GetUnknown(), PowerSwitches: list.GetPowerSwitches()}
+func ApplicationsOf(list *ApplicationList) appstatus.Applications {
+	a := appstatus.Applications{Watched: list != nil, Unknown: list.GetUnknown(), PowerSwitches: list.GetPowerSwitches()}
 	for _, r := range list.GetRows() {
-		row := health.Application{Name: r.Name, Kind: r.Kind, State: health.ApplicationState(r.State), Ready: int(r.Ready),
+		row := appstatus.Application{Name: r.Name, Kind: r.Kind, State: appstatus.ApplicationState(r.State), Ready: int(r.Ready),
 			Wanted: int(r.Wanted), On: r.On, IfFails: r.IfFails, Why: r.Why, Needs: r.Needs}
 		for _, v := range r.Volumes {
-			volume := health.Volume{Name: v.Name, On: v.On, BackupUnknown: v.BackupUnknown, Empty: v.Empty}
+			volume := appstatus.Volume{Name: v.Name, On: v.On, BackupUnknown: v.BackupUnknown, Empty: v.Empty}
 			if v.BackupUnixMilli != 0 {
 				volume.BackupAt = time.UnixMilli(v.BackupUnixMilli)
 			}

@@ -1,63 +1,68 @@
 package proto
 
 import (
+	"encoding/json"
 	"time"
 
+	protobuf "google.golang.org/protobuf/proto"
+
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
-// Conditions converts a report, with all of its fields. Times are rounded to milliseconds.
+// Conditions converts a report whose conditions have their sentences.
 func Conditions(r health.Report) []*Condition { return convertEach(r, conditionMessage) }
 
 // ReportOf reverses Conditions.
 func ReportOf(all []*Condition) health.Report { return convertEach(all, (*Condition).condition) }
 
 func conditionMessage(c health.Condition) *Condition {
+	encoded, _ := json.Marshal(c) // it fails only for a time after the year 9999, which the other fields can hold
+
 	return &Condition{
+		Encoded: encoded,
+
 		Code: string(c.Code), Subject: c.Subject, Status: string(c.Status), Impact: string(c.Impact),
 		Summary: c.Summary, Details: c.Details, Remedy: c.Remedy, Waiting: c.Waiting,
-		Observer: c.Observer, ImpliedBy: string(c.ImpliedBy), Unsupported: c.Unsupported, Disabled: c.Disabled,
+		Observer: c.Observer, ImpliedBy: string(c.ImpliedBy), Unsupported: c.Unsupported,
 		AgeMs: c.Age.Milliseconds(), AtUnixMilli: UnixMilli(c.At),
-		Applications: c.Applications, Updates: c.Updates, Defers: c.Defers, Runs: c.Runs,
-		CallsFrom: c.CallsFrom, SiteUnreachable: c.SiteUnreachable, NoCarrier: c.NoCarrier,
-
-		Suspends: convertEach(c.Suspends, func(code health.Code) string { return string(code) }),
-		Recoveries: convertEach(c.Recoveries, func(r health.Recovery) *ApplicationRecovery {
+		Applications: c.Applications, Defers: c.Get(healthcode.Defers),
+		Recoveries: convertEach(c.Get(healthcode.Recoveries), func(r healthcode.Recovery) *ApplicationRecovery {
 			return &ApplicationRecovery{
 				Application: r.Application, Obstacle: r.Obstacle, AfterReboot: r.AfterReboot, Remark: r.Remark,
-			}
-		}),
-		Restores: convertEach(c.Restores, func(r health.Restore) *VolumeRestore {
-			return &VolumeRestore{
-				Claim: r.Claim, Released: r.Released,
-				AtUnixMilli: UnixMilli(r.At), BackupUnixMilli: UnixMilli(r.BackupAt),
 			}
 		}),
 	}
 }
 
 func (m *Condition) condition() health.Condition {
-	return health.Condition{
+	var c health.Condition
+	if json.Unmarshal(m.Encoded, &c) == nil {
+		return c
+	}
+
+	// It is from 0.7.0, whose daemon runs until the restart that follows an upgrade of shimctl.
+	c = health.Condition{
 		Code: health.Code(m.Code), Subject: m.Subject, Status: health.Status(m.Status), Impact: health.Impact(m.Impact),
 		Summary: m.Summary, Details: m.Details, Remedy: m.Remedy, Waiting: m.Waiting,
-		Observer: m.Observer, ImpliedBy: health.Code(m.ImpliedBy), Unsupported: m.Unsupported, Disabled: m.Disabled,
-		Age: time.Duration(m.AgeMs) * time.Millisecond, At: timeOrZero(m.AtUnixMilli),
-		Applications: m.Applications, Updates: m.Updates, Defers: m.Defers, Runs: m.Runs,
-		CallsFrom: m.CallsFrom, SiteUnreachable: m.SiteUnreachable, NoCarrier: m.NoCarrier,
-
-		Suspends: convertEach(m.Suspends, func(code string) health.Code { return health.Code(code) }),
-		Recoveries: convertEach(m.Recoveries, func(r *ApplicationRecovery) health.Recovery {
-			return health.Recovery{
-				Application: r.Application, Obstacle: r.Obstacle, AfterReboot: r.AfterReboot, Remark: r.Remark,
-			}
-		}),
-		Restores: convertEach(m.Restores, func(r *VolumeRestore) health.Restore {
-			return health.Restore{
-				Claim: r.Claim, Released: r.Released,
-				At: timeOrZero(r.AtUnixMilli), BackupAt: timeOrZero(r.BackupUnixMilli),
-			}
-		}),
+		Observer: m.Observer, ImpliedBy: health.Code(m.ImpliedBy), Unsupported: m.Unsupported,
+		Age: time.Duration(m.AgeMs) * time.Millisecond, At: timeOrZero(m.AtUnixMilli), Applications: m.Applications,
 	}
+	recoveries := convertEach(m.Recoveries, func(r *ApplicationRecovery) healthcode.Recovery {
+		return healthcode.Recovery{
+			Application: r.Application, Obstacle: r.Obstacle, AfterReboot: r.AfterReboot, Remark: r.Remark,
+		}
+	})
+	return c.With(healthcode.Defers, m.Defers).With(healthcode.Recoveries, recoveries)
+}
+
+// ForPrinting returns the status without the conditions' encoded copies.
+func (st *StatusResponse) ForPrinting() *StatusResponse {
+	st = protobuf.CloneOf(st)
+	for _, c := range st.GetConditions() {
+		c.Encoded = nil
+	}
+	return st
 }
 
 func convertEach[From, To any](all []From, convert func(From) To) (converted []To) {

@@ -3789,33 +3789,28 @@ func (x *NodeStatus) GetDialAddress() string {
 
 // Condition is the result of one health check; docs/recover/troubleshooting.md lists the codes.
 type Condition struct {
-	state           protoimpl.MessageState `protogen:"open.v1"`
-	Code            string                 `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
-	Subject         string                 `protobuf:"bytes,2,opt,name=subject,proto3" json:"subject,omitempty"`           // a member's name; empty: the cluster
-	Status          string                 `protobuf:"bytes,3,opt,name=status,proto3" json:"status,omitempty"`             // "ok", "failing" or "unknown"
-	Impact          string                 `protobuf:"bytes,4,opt,name=impact,proto3" json:"impact,omitempty"`             // if it fails: "notice", "attention", "not_armed", "applications_down" or "unavailable"
-	AgeMs           int64                  `protobuf:"varint,5,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"` // how long it has had this status, since the observer started
-	Summary         string                 `protobuf:"bytes,6,opt,name=summary,proto3" json:"summary,omitempty"`
-	Details         []string               `protobuf:"bytes,7,rep,name=details,proto3" json:"details,omitempty"`
-	Remedy          []string               `protobuf:"bytes,8,rep,name=remedy,proto3" json:"remedy,omitempty"`
-	Waiting         bool                   `protobuf:"varint,9,opt,name=waiting,proto3" json:"waiting,omitempty"`                               // the remedy is to wait
-	Observer        string                 `protobuf:"bytes,10,opt,name=observer,proto3" json:"observer,omitempty"`                             // the member that has observed it
-	ImpliedBy       string                 `protobuf:"bytes,11,opt,name=implied_by,json=impliedBy,proto3" json:"implied_by,omitempty"`          // the code of the failing check that it follows from
-	Unsupported     bool                   `protobuf:"varint,12,opt,name=unsupported,proto3" json:"unsupported,omitempty"`                      // no member can report it
-	AtUnixMilli     int64                  `protobuf:"varint,13,opt,name=at_unix_milli,json=atUnixMilli,proto3" json:"at_unix_milli,omitempty"` // the time of the evidence, if that is a past event; 0: now
-	Applications    []string               `protobuf:"bytes,14,rep,name=applications,proto3" json:"applications,omitempty"`                     // those that it keeps down, as namespace/name
-	Defers          []string               `protobuf:"bytes,15,rep,name=defers,proto3" json:"defers,omitempty"`                                 // the codes whose alarms wait for the subject's update window
-	Recoveries      []*ApplicationRecovery `protobuf:"bytes,16,rep,name=recoveries,proto3" json:"recoveries,omitempty"`
-	Updates         []string               `protobuf:"bytes,17,rep,name=updates,proto3" json:"updates,omitempty"` // extensions that the observer has the packages for, as DATABASE/EXTENSION@VERSION
-	Restores        []*VolumeRestore       `protobuf:"bytes,18,rep,name=restores,proto3" json:"restores,omitempty"`
-	Suspends        []string               `protobuf:"bytes,19,rep,name=suspends,proto3" json:"suspends,omitempty"`                                       // the codes whose checks the subject doesn't run
-	Runs            []string               `protobuf:"bytes,20,rep,name=runs,proto3" json:"runs,omitempty"`                                               // the optional parts that the subject still runs
-	CallsFrom       string                 `protobuf:"bytes,21,opt,name=calls_from,json=callsFrom,proto3" json:"calls_from,omitempty"`                    // the IP address of a subject that has moved
-	SiteUnreachable bool                   `protobuf:"varint,22,opt,name=site_unreachable,json=siteUnreachable,proto3" json:"site_unreachable,omitempty"` // a remote witness hears no server, although they may be serving
-	NoCarrier       bool                   `protobuf:"varint,23,opt,name=no_carrier,json=noCarrier,proto3" json:"no_carrier,omitempty"`                   // the link of a virtual address is down on the subject
-	Disabled        bool                   `protobuf:"varint,24,opt,name=disabled,proto3" json:"disabled,omitempty"`                                      // it passes only because its feature is switched off
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Code         string                 `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
+	Subject      string                 `protobuf:"bytes,2,opt,name=subject,proto3" json:"subject,omitempty"`           // a member's name; empty: the cluster
+	Status       string                 `protobuf:"bytes,3,opt,name=status,proto3" json:"status,omitempty"`             // "ok", "failing" or "unknown"
+	Impact       string                 `protobuf:"bytes,4,opt,name=impact,proto3" json:"impact,omitempty"`             // if it fails: "notice", "attention", "not_armed", "applications_down" or "unavailable"
+	AgeMs        int64                  `protobuf:"varint,5,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"` // how long it has had this status, since the observer started
+	Summary      string                 `protobuf:"bytes,6,opt,name=summary,proto3" json:"summary,omitempty"`
+	Details      []string               `protobuf:"bytes,7,rep,name=details,proto3" json:"details,omitempty"`
+	Remedy       []string               `protobuf:"bytes,8,rep,name=remedy,proto3" json:"remedy,omitempty"`
+	Waiting      bool                   `protobuf:"varint,9,opt,name=waiting,proto3" json:"waiting,omitempty"`                               // the remedy is to wait
+	Observer     string                 `protobuf:"bytes,10,opt,name=observer,proto3" json:"observer,omitempty"`                             // the member that has observed it
+	ImpliedBy    string                 `protobuf:"bytes,11,opt,name=implied_by,json=impliedBy,proto3" json:"implied_by,omitempty"`          // the code of the failing check that it follows from
+	Unsupported  bool                   `protobuf:"varint,12,opt,name=unsupported,proto3" json:"unsupported,omitempty"`                      // no member can report it
+	AtUnixMilli  int64                  `protobuf:"varint,13,opt,name=at_unix_milli,json=atUnixMilli,proto3" json:"at_unix_milli,omitempty"` // the time of the evidence, if that is a past event; 0: now
+	Applications []string               `protobuf:"bytes,14,rep,name=applications,proto3" json:"applications,omitempty"`                     // those that it keeps down, as namespace/name
+	Defers       []string               `protobuf:"bytes,15,rep,name=defers,proto3" json:"defers,omitempty"`                                 // the codes whose alarms wait for the subject's update window
+	Recoveries   []*ApplicationRecovery `protobuf:"bytes,16,rep,name=recoveries,proto3" json:"recoveries,omitempty"`
+	// The whole condition, in the JSON that members exchange. shimctl and the daemon read only this, if it
+	// is set. The fields above are what status -o json shows, and all that 0.7.0 sends or reads.
+	Encoded       []byte `protobuf:"bytes,25,opt,name=encoded,proto3,oneof" json:"encoded,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Condition) Reset() {
@@ -3960,129 +3955,11 @@ func (x *Condition) GetRecoveries() []*ApplicationRecovery {
 	return nil
 }
 
-func (x *Condition) GetUpdates() []string {
+func (x *Condition) GetEncoded() []byte {
 	if x != nil {
-		return x.Updates
+		return x.Encoded
 	}
 	return nil
-}
-
-func (x *Condition) GetRestores() []*VolumeRestore {
-	if x != nil {
-		return x.Restores
-	}
-	return nil
-}
-
-func (x *Condition) GetSuspends() []string {
-	if x != nil {
-		return x.Suspends
-	}
-	return nil
-}
-
-func (x *Condition) GetRuns() []string {
-	if x != nil {
-		return x.Runs
-	}
-	return nil
-}
-
-func (x *Condition) GetCallsFrom() string {
-	if x != nil {
-		return x.CallsFrom
-	}
-	return ""
-}
-
-func (x *Condition) GetSiteUnreachable() bool {
-	if x != nil {
-		return x.SiteUnreachable
-	}
-	return false
-}
-
-func (x *Condition) GetNoCarrier() bool {
-	if x != nil {
-		return x.NoCarrier
-	}
-	return false
-}
-
-func (x *Condition) GetDisabled() bool {
-	if x != nil {
-		return x.Disabled
-	}
-	return false
-}
-
-// VolumeRestore says that an operator has replaced a volume's files.
-type VolumeRestore struct {
-	state           protoimpl.MessageState `protogen:"open.v1"`
-	Claim           string                 `protobuf:"bytes,1,opt,name=claim,proto3" json:"claim,omitempty"` // namespace/name
-	AtUnixMilli     int64                  `protobuf:"varint,2,opt,name=at_unix_milli,json=atUnixMilli,proto3" json:"at_unix_milli,omitempty"`
-	BackupUnixMilli int64                  `protobuf:"varint,3,opt,name=backup_unix_milli,json=backupUnixMilli,proto3" json:"backup_unix_milli,omitempty"` // the time of the restored backup; 0: none was used
-	Released        bool                   `protobuf:"varint,4,opt,name=released,proto3" json:"released,omitempty"`                                        // the claim has left its files behind on another server
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
-}
-
-func (x *VolumeRestore) Reset() {
-	*x = VolumeRestore{}
-	mi := &file_kineshim_proto_msgTypes[44]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *VolumeRestore) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*VolumeRestore) ProtoMessage() {}
-
-func (x *VolumeRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[44]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use VolumeRestore.ProtoReflect.Descriptor instead.
-func (*VolumeRestore) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{44}
-}
-
-func (x *VolumeRestore) GetClaim() string {
-	if x != nil {
-		return x.Claim
-	}
-	return ""
-}
-
-func (x *VolumeRestore) GetAtUnixMilli() int64 {
-	if x != nil {
-		return x.AtUnixMilli
-	}
-	return 0
-}
-
-func (x *VolumeRestore) GetBackupUnixMilli() int64 {
-	if x != nil {
-		return x.BackupUnixMilli
-	}
-	return 0
-}
-
-func (x *VolumeRestore) GetReleased() bool {
-	if x != nil {
-		return x.Released
-	}
-	return false
 }
 
 // ApplicationRecovery says whether a server would restore an application if the other one were lost.
@@ -4098,7 +3975,7 @@ type ApplicationRecovery struct {
 
 func (x *ApplicationRecovery) Reset() {
 	*x = ApplicationRecovery{}
-	mi := &file_kineshim_proto_msgTypes[45]
+	mi := &file_kineshim_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4110,7 +3987,7 @@ func (x *ApplicationRecovery) String() string {
 func (*ApplicationRecovery) ProtoMessage() {}
 
 func (x *ApplicationRecovery) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[45]
+	mi := &file_kineshim_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4123,7 +4000,7 @@ func (x *ApplicationRecovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplicationRecovery.ProtoReflect.Descriptor instead.
 func (*ApplicationRecovery) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{45}
+	return file_kineshim_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ApplicationRecovery) GetApplication() string {
@@ -4166,7 +4043,7 @@ type ApplicationList struct {
 
 func (x *ApplicationList) Reset() {
 	*x = ApplicationList{}
-	mi := &file_kineshim_proto_msgTypes[46]
+	mi := &file_kineshim_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4178,7 +4055,7 @@ func (x *ApplicationList) String() string {
 func (*ApplicationList) ProtoMessage() {}
 
 func (x *ApplicationList) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[46]
+	mi := &file_kineshim_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4191,7 +4068,7 @@ func (x *ApplicationList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplicationList.ProtoReflect.Descriptor instead.
 func (*ApplicationList) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{46}
+	return file_kineshim_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ApplicationList) GetUnknown() string {
@@ -4233,7 +4110,7 @@ type Application struct {
 
 func (x *Application) Reset() {
 	*x = Application{}
-	mi := &file_kineshim_proto_msgTypes[47]
+	mi := &file_kineshim_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4245,7 +4122,7 @@ func (x *Application) String() string {
 func (*Application) ProtoMessage() {}
 
 func (x *Application) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[47]
+	mi := &file_kineshim_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4258,7 +4135,7 @@ func (x *Application) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Application.ProtoReflect.Descriptor instead.
 func (*Application) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{47}
+	return file_kineshim_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Application) GetName() string {
@@ -4345,7 +4222,7 @@ type ApplicationVolume struct {
 
 func (x *ApplicationVolume) Reset() {
 	*x = ApplicationVolume{}
-	mi := &file_kineshim_proto_msgTypes[48]
+	mi := &file_kineshim_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4357,7 +4234,7 @@ func (x *ApplicationVolume) String() string {
 func (*ApplicationVolume) ProtoMessage() {}
 
 func (x *ApplicationVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[48]
+	mi := &file_kineshim_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4370,7 +4247,7 @@ func (x *ApplicationVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplicationVolume.ProtoReflect.Descriptor instead.
 func (*ApplicationVolume) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{48}
+	return file_kineshim_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ApplicationVolume) GetName() string {
@@ -4442,7 +4319,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_kineshim_proto_msgTypes[49]
+	mi := &file_kineshim_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4454,7 +4331,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[49]
+	mi := &file_kineshim_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4467,7 +4344,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{49}
+	return file_kineshim_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *StatusResponse) GetClusterId() string {
@@ -4675,7 +4552,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_kineshim_proto_msgTypes[50]
+	mi := &file_kineshim_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4687,7 +4564,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[50]
+	mi := &file_kineshim_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4700,7 +4577,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{50}
+	return file_kineshim_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *BackupStatus) GetDestination() string {
@@ -4814,7 +4691,7 @@ type DatabaseBackup struct {
 
 func (x *DatabaseBackup) Reset() {
 	*x = DatabaseBackup{}
-	mi := &file_kineshim_proto_msgTypes[51]
+	mi := &file_kineshim_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4826,7 +4703,7 @@ func (x *DatabaseBackup) String() string {
 func (*DatabaseBackup) ProtoMessage() {}
 
 func (x *DatabaseBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[51]
+	mi := &file_kineshim_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4839,7 +4716,7 @@ func (x *DatabaseBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DatabaseBackup.ProtoReflect.Descriptor instead.
 func (*DatabaseBackup) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{51}
+	return file_kineshim_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *DatabaseBackup) GetName() string {
@@ -4881,7 +4758,7 @@ type AlarmChannels struct {
 
 func (x *AlarmChannels) Reset() {
 	*x = AlarmChannels{}
-	mi := &file_kineshim_proto_msgTypes[52]
+	mi := &file_kineshim_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4893,7 +4770,7 @@ func (x *AlarmChannels) String() string {
 func (*AlarmChannels) ProtoMessage() {}
 
 func (x *AlarmChannels) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[52]
+	mi := &file_kineshim_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4906,7 +4783,7 @@ func (x *AlarmChannels) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmChannels.ProtoReflect.Descriptor instead.
 func (*AlarmChannels) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{52}
+	return file_kineshim_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *AlarmChannels) GetNode() string {
@@ -4938,7 +4815,7 @@ type AlarmFailure struct {
 
 func (x *AlarmFailure) Reset() {
 	*x = AlarmFailure{}
-	mi := &file_kineshim_proto_msgTypes[53]
+	mi := &file_kineshim_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4950,7 +4827,7 @@ func (x *AlarmFailure) String() string {
 func (*AlarmFailure) ProtoMessage() {}
 
 func (x *AlarmFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[53]
+	mi := &file_kineshim_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4963,7 +4840,7 @@ func (x *AlarmFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmFailure.ProtoReflect.Descriptor instead.
 func (*AlarmFailure) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{53}
+	return file_kineshim_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *AlarmFailure) GetNode() string {
@@ -5019,7 +4896,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_kineshim_proto_msgTypes[54]
+	mi := &file_kineshim_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5031,7 +4908,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[54]
+	mi := &file_kineshim_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5044,7 +4921,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{54}
+	return file_kineshim_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ReadIndexRequest) GetTerm() uint64 {
@@ -5071,7 +4948,7 @@ type ReadIndexResponse struct {
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_kineshim_proto_msgTypes[55]
+	mi := &file_kineshim_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5083,7 +4960,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[55]
+	mi := &file_kineshim_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5096,7 +4973,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{55}
+	return file_kineshim_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ReadIndexResponse) GetRevision() int64 {
@@ -5151,7 +5028,7 @@ type FollowRequest struct {
 
 func (x *FollowRequest) Reset() {
 	*x = FollowRequest{}
-	mi := &file_kineshim_proto_msgTypes[56]
+	mi := &file_kineshim_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5163,7 +5040,7 @@ func (x *FollowRequest) String() string {
 func (*FollowRequest) ProtoMessage() {}
 
 func (x *FollowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[56]
+	mi := &file_kineshim_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5176,7 +5053,7 @@ func (x *FollowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRequest.ProtoReflect.Descriptor instead.
 func (*FollowRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{56}
+	return file_kineshim_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *FollowRequest) GetLineage() int64 {
@@ -5238,7 +5115,7 @@ type FollowResponse struct {
 
 func (x *FollowResponse) Reset() {
 	*x = FollowResponse{}
-	mi := &file_kineshim_proto_msgTypes[57]
+	mi := &file_kineshim_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5250,7 +5127,7 @@ func (x *FollowResponse) String() string {
 func (*FollowResponse) ProtoMessage() {}
 
 func (x *FollowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[57]
+	mi := &file_kineshim_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5263,7 +5140,7 @@ func (x *FollowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowResponse.ProtoReflect.Descriptor instead.
 func (*FollowResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{57}
+	return file_kineshim_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *FollowResponse) GetLineage() int64 {
@@ -5332,7 +5209,7 @@ type FollowCommit struct {
 
 func (x *FollowCommit) Reset() {
 	*x = FollowCommit{}
-	mi := &file_kineshim_proto_msgTypes[58]
+	mi := &file_kineshim_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5344,7 +5221,7 @@ func (x *FollowCommit) String() string {
 func (*FollowCommit) ProtoMessage() {}
 
 func (x *FollowCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[58]
+	mi := &file_kineshim_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5357,7 +5234,7 @@ func (x *FollowCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowCommit.ProtoReflect.Descriptor instead.
 func (*FollowCommit) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{58}
+	return file_kineshim_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *FollowCommit) GetRevision() int64 {
@@ -5385,7 +5262,7 @@ type FollowEvent struct {
 
 func (x *FollowEvent) Reset() {
 	*x = FollowEvent{}
-	mi := &file_kineshim_proto_msgTypes[59]
+	mi := &file_kineshim_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5397,7 +5274,7 @@ func (x *FollowEvent) String() string {
 func (*FollowEvent) ProtoMessage() {}
 
 func (x *FollowEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[59]
+	mi := &file_kineshim_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5410,7 +5287,7 @@ func (x *FollowEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowEvent.ProtoReflect.Descriptor instead.
 func (*FollowEvent) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{59}
+	return file_kineshim_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *FollowEvent) GetRow() int64 {
@@ -5436,7 +5313,7 @@ type TakeAuthorityRequest struct {
 
 func (x *TakeAuthorityRequest) Reset() {
 	*x = TakeAuthorityRequest{}
-	mi := &file_kineshim_proto_msgTypes[60]
+	mi := &file_kineshim_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5448,7 +5325,7 @@ func (x *TakeAuthorityRequest) String() string {
 func (*TakeAuthorityRequest) ProtoMessage() {}
 
 func (x *TakeAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[60]
+	mi := &file_kineshim_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5461,7 +5338,7 @@ func (x *TakeAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*TakeAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{60}
+	return file_kineshim_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *TakeAuthorityRequest) GetAuthority() []byte {
@@ -5479,7 +5356,7 @@ type TakeAuthorityResponse struct {
 
 func (x *TakeAuthorityResponse) Reset() {
 	*x = TakeAuthorityResponse{}
-	mi := &file_kineshim_proto_msgTypes[61]
+	mi := &file_kineshim_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5491,7 +5368,7 @@ func (x *TakeAuthorityResponse) String() string {
 func (*TakeAuthorityResponse) ProtoMessage() {}
 
 func (x *TakeAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[61]
+	mi := &file_kineshim_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5504,7 +5381,7 @@ func (x *TakeAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*TakeAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{61}
+	return file_kineshim_proto_rawDescGZIP(), []int{60}
 }
 
 type RenewAuthorityRequest struct {
@@ -5517,7 +5394,7 @@ type RenewAuthorityRequest struct {
 
 func (x *RenewAuthorityRequest) Reset() {
 	*x = RenewAuthorityRequest{}
-	mi := &file_kineshim_proto_msgTypes[62]
+	mi := &file_kineshim_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5529,7 +5406,7 @@ func (x *RenewAuthorityRequest) String() string {
 func (*RenewAuthorityRequest) ProtoMessage() {}
 
 func (x *RenewAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[62]
+	mi := &file_kineshim_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5542,7 +5419,7 @@ func (x *RenewAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*RenewAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{62}
+	return file_kineshim_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *RenewAuthorityRequest) GetOperator() string {
@@ -5568,7 +5445,7 @@ type RenewAuthorityResponse struct {
 
 func (x *RenewAuthorityResponse) Reset() {
 	*x = RenewAuthorityResponse{}
-	mi := &file_kineshim_proto_msgTypes[63]
+	mi := &file_kineshim_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5580,7 +5457,7 @@ func (x *RenewAuthorityResponse) String() string {
 func (*RenewAuthorityResponse) ProtoMessage() {}
 
 func (x *RenewAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kineshim_proto_msgTypes[63]
+	mi := &file_kineshim_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5593,7 +5470,7 @@ func (x *RenewAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*RenewAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_kineshim_proto_rawDescGZIP(), []int{63}
+	return file_kineshim_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *RenewAuthorityResponse) GetWaiting() string {
@@ -5950,7 +5827,7 @@ const file_kineshim_proto_rawDesc = "" +
 	"\x06remote\x18\x0f \x01(\bR\x06remote\x12%\n" +
 	"\x0eremote_address\x18\x10 \x01(\tR\rremoteAddress\x12!\n" +
 	"\fdial_failure\x18\x11 \x01(\tR\vdialFailure\x12!\n" +
-	"\fdial_address\x18\x12 \x01(\tR\vdialAddress\"\xec\x05\n" +
+	"\fdial_address\x18\x12 \x01(\tR\vdialAddress\"\x90\x04\n" +
 	"\tCondition\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x16\n" +
@@ -5971,22 +5848,10 @@ const file_kineshim_proto_rawDesc = "" +
 	"\x06defers\x18\x0f \x03(\tR\x06defers\x12@\n" +
 	"\n" +
 	"recoveries\x18\x10 \x03(\v2 .kineshim.v1.ApplicationRecoveryR\n" +
-	"recoveries\x12\x18\n" +
-	"\aupdates\x18\x11 \x03(\tR\aupdates\x126\n" +
-	"\brestores\x18\x12 \x03(\v2\x1a.kineshim.v1.VolumeRestoreR\brestores\x12\x1a\n" +
-	"\bsuspends\x18\x13 \x03(\tR\bsuspends\x12\x12\n" +
-	"\x04runs\x18\x14 \x03(\tR\x04runs\x12\x1d\n" +
+	"recoveries\x12\x1d\n" +
+	"\aencoded\x18\x19 \x01(\fH\x00R\aencoded\x88\x01\x01B\n" +
 	"\n" +
-	"calls_from\x18\x15 \x01(\tR\tcallsFrom\x12)\n" +
-	"\x10site_unreachable\x18\x16 \x01(\bR\x0fsiteUnreachable\x12\x1d\n" +
-	"\n" +
-	"no_carrier\x18\x17 \x01(\bR\tnoCarrier\x12\x1a\n" +
-	"\bdisabled\x18\x18 \x01(\bR\bdisabled\"\x91\x01\n" +
-	"\rVolumeRestore\x12\x14\n" +
-	"\x05claim\x18\x01 \x01(\tR\x05claim\x12\"\n" +
-	"\rat_unix_milli\x18\x02 \x01(\x03R\vatUnixMilli\x12*\n" +
-	"\x11backup_unix_milli\x18\x03 \x01(\x03R\x0fbackupUnixMilli\x12\x1a\n" +
-	"\breleased\x18\x04 \x01(\bR\breleased\"\x8e\x01\n" +
+	"\b_encoded\"\x8e\x01\n" +
 	"\x13ApplicationRecovery\x12 \n" +
 	"\vapplication\x18\x01 \x01(\tR\vapplication\x12\x1a\n" +
 	"\bobstacle\x18\x02 \x01(\tR\bobstacle\x12!\n" +
@@ -6170,7 +6035,7 @@ func file_kineshim_proto_rawDescGZIP() []byte {
 	return file_kineshim_proto_rawDescData
 }
 
-var file_kineshim_proto_msgTypes = make([]protoimpl.MessageInfo, 64)
+var file_kineshim_proto_msgTypes = make([]protoimpl.MessageInfo, 63)
 var file_kineshim_proto_goTypes = []any{
 	(*Progress)(nil),                // 0: kineshim.v1.Progress
 	(*NodeState)(nil),               // 1: kineshim.v1.NodeState
@@ -6216,26 +6081,25 @@ var file_kineshim_proto_goTypes = []any{
 	(*StatusRequest)(nil),           // 41: kineshim.v1.StatusRequest
 	(*NodeStatus)(nil),              // 42: kineshim.v1.NodeStatus
 	(*Condition)(nil),               // 43: kineshim.v1.Condition
-	(*VolumeRestore)(nil),           // 44: kineshim.v1.VolumeRestore
-	(*ApplicationRecovery)(nil),     // 45: kineshim.v1.ApplicationRecovery
-	(*ApplicationList)(nil),         // 46: kineshim.v1.ApplicationList
-	(*Application)(nil),             // 47: kineshim.v1.Application
-	(*ApplicationVolume)(nil),       // 48: kineshim.v1.ApplicationVolume
-	(*StatusResponse)(nil),          // 49: kineshim.v1.StatusResponse
-	(*BackupStatus)(nil),            // 50: kineshim.v1.BackupStatus
-	(*DatabaseBackup)(nil),          // 51: kineshim.v1.DatabaseBackup
-	(*AlarmChannels)(nil),           // 52: kineshim.v1.AlarmChannels
-	(*AlarmFailure)(nil),            // 53: kineshim.v1.AlarmFailure
-	(*ReadIndexRequest)(nil),        // 54: kineshim.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),       // 55: kineshim.v1.ReadIndexResponse
-	(*FollowRequest)(nil),           // 56: kineshim.v1.FollowRequest
-	(*FollowResponse)(nil),          // 57: kineshim.v1.FollowResponse
-	(*FollowCommit)(nil),            // 58: kineshim.v1.FollowCommit
-	(*FollowEvent)(nil),             // 59: kineshim.v1.FollowEvent
-	(*TakeAuthorityRequest)(nil),    // 60: kineshim.v1.TakeAuthorityRequest
-	(*TakeAuthorityResponse)(nil),   // 61: kineshim.v1.TakeAuthorityResponse
-	(*RenewAuthorityRequest)(nil),   // 62: kineshim.v1.RenewAuthorityRequest
-	(*RenewAuthorityResponse)(nil),  // 63: kineshim.v1.RenewAuthorityResponse
+	(*ApplicationRecovery)(nil),     // 44: kineshim.v1.ApplicationRecovery
+	(*ApplicationList)(nil),         // 45: kineshim.v1.ApplicationList
+	(*Application)(nil),             // 46: kineshim.v1.Application
+	(*ApplicationVolume)(nil),       // 47: kineshim.v1.ApplicationVolume
+	(*StatusResponse)(nil),          // 48: kineshim.v1.StatusResponse
+	(*BackupStatus)(nil),            // 49: kineshim.v1.BackupStatus
+	(*DatabaseBackup)(nil),          // 50: kineshim.v1.DatabaseBackup
+	(*AlarmChannels)(nil),           // 51: kineshim.v1.AlarmChannels
+	(*AlarmFailure)(nil),            // 52: kineshim.v1.AlarmFailure
+	(*ReadIndexRequest)(nil),        // 53: kineshim.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),       // 54: kineshim.v1.ReadIndexResponse
+	(*FollowRequest)(nil),           // 55: kineshim.v1.FollowRequest
+	(*FollowResponse)(nil),          // 56: kineshim.v1.FollowResponse
+	(*FollowCommit)(nil),            // 57: kineshim.v1.FollowCommit
+	(*FollowEvent)(nil),             // 58: kineshim.v1.FollowEvent
+	(*TakeAuthorityRequest)(nil),    // 59: kineshim.v1.TakeAuthorityRequest
+	(*TakeAuthorityResponse)(nil),   // 60: kineshim.v1.TakeAuthorityResponse
+	(*RenewAuthorityRequest)(nil),   // 61: kineshim.v1.RenewAuthorityRequest
+	(*RenewAuthorityResponse)(nil),  // 62: kineshim.v1.RenewAuthorityResponse
 }
 var file_kineshim_proto_depIdxs = []int32{
 	0,  // 0: kineshim.v1.NodeState.progress:type_name -> kineshim.v1.Progress
@@ -6253,79 +6117,78 @@ var file_kineshim_proto_depIdxs = []int32{
 	36, // 12: kineshim.v1.HistoryResponse.events:type_name -> kineshim.v1.HistoryEvent
 	37, // 13: kineshim.v1.HistoryResponse.incidents:type_name -> kineshim.v1.Incident
 	1,  // 14: kineshim.v1.NodeStatus.state:type_name -> kineshim.v1.NodeState
-	45, // 15: kineshim.v1.Condition.recoveries:type_name -> kineshim.v1.ApplicationRecovery
-	44, // 16: kineshim.v1.Condition.restores:type_name -> kineshim.v1.VolumeRestore
-	47, // 17: kineshim.v1.ApplicationList.rows:type_name -> kineshim.v1.Application
-	48, // 18: kineshim.v1.Application.volumes:type_name -> kineshim.v1.ApplicationVolume
-	42, // 19: kineshim.v1.StatusResponse.nodes:type_name -> kineshim.v1.NodeStatus
-	53, // 20: kineshim.v1.StatusResponse.alarm_failures:type_name -> kineshim.v1.AlarmFailure
-	50, // 21: kineshim.v1.StatusResponse.backup:type_name -> kineshim.v1.BackupStatus
-	43, // 22: kineshim.v1.StatusResponse.conditions:type_name -> kineshim.v1.Condition
-	46, // 23: kineshim.v1.StatusResponse.applications:type_name -> kineshim.v1.ApplicationList
-	52, // 24: kineshim.v1.StatusResponse.alarm_channels:type_name -> kineshim.v1.AlarmChannels
-	43, // 25: kineshim.v1.BackupStatus.conditions:type_name -> kineshim.v1.Condition
-	51, // 26: kineshim.v1.BackupStatus.dumps:type_name -> kineshim.v1.DatabaseBackup
-	58, // 27: kineshim.v1.FollowResponse.commits:type_name -> kineshim.v1.FollowCommit
-	59, // 28: kineshim.v1.FollowCommit.events:type_name -> kineshim.v1.FollowEvent
-	1,  // 29: kineshim.v1.Peer.Exchange:input_type -> kineshim.v1.NodeState
-	7,  // 30: kineshim.v1.Peer.BeginRebuild:input_type -> kineshim.v1.BeginRebuildRequest
-	9,  // 31: kineshim.v1.Peer.Switchover:input_type -> kineshim.v1.PromoteRequest
-	13, // 32: kineshim.v1.Peer.SetPaused:input_type -> kineshim.v1.SetPausedRequest
-	15, // 33: kineshim.v1.Peer.Revoke:input_type -> kineshim.v1.RevokeRequest
-	17, // 34: kineshim.v1.Peer.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
-	23, // 35: kineshim.v1.Peer.Replace:input_type -> kineshim.v1.ReplaceRequest
-	19, // 36: kineshim.v1.Peer.Migrate:input_type -> kineshim.v1.MigrateRequest
-	31, // 37: kineshim.v1.Peer.Verify:input_type -> kineshim.v1.VerifyRequest
-	54, // 38: kineshim.v1.Reads.ReadIndex:input_type -> kineshim.v1.ReadIndexRequest
-	56, // 39: kineshim.v1.Replication.Follow:input_type -> kineshim.v1.FollowRequest
-	41, // 40: kineshim.v1.Control.Status:input_type -> kineshim.v1.StatusRequest
-	9,  // 41: kineshim.v1.Control.Promote:input_type -> kineshim.v1.PromoteRequest
-	11, // 42: kineshim.v1.Control.PreviewForce:input_type -> kineshim.v1.PreviewForceRequest
-	13, // 43: kineshim.v1.Control.SetPaused:input_type -> kineshim.v1.SetPausedRequest
-	15, // 44: kineshim.v1.Control.Revoke:input_type -> kineshim.v1.RevokeRequest
-	17, // 45: kineshim.v1.Control.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
-	21, // 46: kineshim.v1.Control.UpgradePostgres:input_type -> kineshim.v1.UpgradePostgresRequest
-	23, // 47: kineshim.v1.Control.Replace:input_type -> kineshim.v1.ReplaceRequest
-	25, // 48: kineshim.v1.Control.PreviewAlone:input_type -> kineshim.v1.PreviewAloneRequest
-	29, // 49: kineshim.v1.Control.ServeAlone:input_type -> kineshim.v1.ServeAloneRequest
-	35, // 50: kineshim.v1.Control.History:input_type -> kineshim.v1.HistoryRequest
-	39, // 51: kineshim.v1.Control.Restore:input_type -> kineshim.v1.RestoreRequest
-	31, // 52: kineshim.v1.Control.Verify:input_type -> kineshim.v1.VerifyRequest
-	33, // 53: kineshim.v1.Control.AcceptLoss:input_type -> kineshim.v1.AcceptLossRequest
-	60, // 54: kineshim.v1.AuthorityPeer.Take:input_type -> kineshim.v1.TakeAuthorityRequest
-	62, // 55: kineshim.v1.AuthorityControl.Renew:input_type -> kineshim.v1.RenewAuthorityRequest
-	1,  // 56: kineshim.v1.Peer.Exchange:output_type -> kineshim.v1.NodeState
-	8,  // 57: kineshim.v1.Peer.BeginRebuild:output_type -> kineshim.v1.BeginRebuildResponse
-	10, // 58: kineshim.v1.Peer.Switchover:output_type -> kineshim.v1.PromoteResponse
-	14, // 59: kineshim.v1.Peer.SetPaused:output_type -> kineshim.v1.SetPausedResponse
-	16, // 60: kineshim.v1.Peer.Revoke:output_type -> kineshim.v1.RevokeResponse
-	18, // 61: kineshim.v1.Peer.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
-	24, // 62: kineshim.v1.Peer.Replace:output_type -> kineshim.v1.ReplaceResponse
-	20, // 63: kineshim.v1.Peer.Migrate:output_type -> kineshim.v1.MigrateResponse
-	32, // 64: kineshim.v1.Peer.Verify:output_type -> kineshim.v1.VerifyResponse
-	55, // 65: kineshim.v1.Reads.ReadIndex:output_type -> kineshim.v1.ReadIndexResponse
-	57, // 66: kineshim.v1.Replication.Follow:output_type -> kineshim.v1.FollowResponse
-	49, // 67: kineshim.v1.Control.Status:output_type -> kineshim.v1.StatusResponse
-	10, // 68: kineshim.v1.Control.Promote:output_type -> kineshim.v1.PromoteResponse
-	12, // 69: kineshim.v1.Control.PreviewForce:output_type -> kineshim.v1.PreviewForceResponse
-	14, // 70: kineshim.v1.Control.SetPaused:output_type -> kineshim.v1.SetPausedResponse
-	16, // 71: kineshim.v1.Control.Revoke:output_type -> kineshim.v1.RevokeResponse
-	18, // 72: kineshim.v1.Control.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
-	22, // 73: kineshim.v1.Control.UpgradePostgres:output_type -> kineshim.v1.UpgradePostgresResponse
-	24, // 74: kineshim.v1.Control.Replace:output_type -> kineshim.v1.ReplaceResponse
-	26, // 75: kineshim.v1.Control.PreviewAlone:output_type -> kineshim.v1.PreviewAloneResponse
-	30, // 76: kineshim.v1.Control.ServeAlone:output_type -> kineshim.v1.ServeAloneResponse
-	38, // 77: kineshim.v1.Control.History:output_type -> kineshim.v1.HistoryResponse
-	40, // 78: kineshim.v1.Control.Restore:output_type -> kineshim.v1.RestoreResponse
-	32, // 79: kineshim.v1.Control.Verify:output_type -> kineshim.v1.VerifyResponse
-	34, // 80: kineshim.v1.Control.AcceptLoss:output_type -> kineshim.v1.AcceptLossResponse
-	61, // 81: kineshim.v1.AuthorityPeer.Take:output_type -> kineshim.v1.TakeAuthorityResponse
-	63, // 82: kineshim.v1.AuthorityControl.Renew:output_type -> kineshim.v1.RenewAuthorityResponse
-	56, // [56:83] is the sub-list for method output_type
-	29, // [29:56] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	44, // 15: kineshim.v1.Condition.recoveries:type_name -> kineshim.v1.ApplicationRecovery
+	46, // 16: kineshim.v1.ApplicationList.rows:type_name -> kineshim.v1.Application
+	47, // 17: kineshim.v1.Application.volumes:type_name -> kineshim.v1.ApplicationVolume
+	42, // 18: kineshim.v1.StatusResponse.nodes:type_name -> kineshim.v1.NodeStatus
+	52, // 19: kineshim.v1.StatusResponse.alarm_failures:type_name -> kineshim.v1.AlarmFailure
+	49, // 20: kineshim.v1.StatusResponse.backup:type_name -> kineshim.v1.BackupStatus
+	43, // 21: kineshim.v1.StatusResponse.conditions:type_name -> kineshim.v1.Condition
+	45, // 22: kineshim.v1.StatusResponse.applications:type_name -> kineshim.v1.ApplicationList
+	51, // 23: kineshim.v1.StatusResponse.alarm_channels:type_name -> kineshim.v1.AlarmChannels
+	43, // 24: kineshim.v1.BackupStatus.conditions:type_name -> kineshim.v1.Condition
+	50, // 25: kineshim.v1.BackupStatus.dumps:type_name -> kineshim.v1.DatabaseBackup
+	57, // 26: kineshim.v1.FollowResponse.commits:type_name -> kineshim.v1.FollowCommit
+	58, // 27: kineshim.v1.FollowCommit.events:type_name -> kineshim.v1.FollowEvent
+	1,  // 28: kineshim.v1.Peer.Exchange:input_type -> kineshim.v1.NodeState
+	7,  // 29: kineshim.v1.Peer.BeginRebuild:input_type -> kineshim.v1.BeginRebuildRequest
+	9,  // 30: kineshim.v1.Peer.Switchover:input_type -> kineshim.v1.PromoteRequest
+	13, // 31: kineshim.v1.Peer.SetPaused:input_type -> kineshim.v1.SetPausedRequest
+	15, // 32: kineshim.v1.Peer.Revoke:input_type -> kineshim.v1.RevokeRequest
+	17, // 33: kineshim.v1.Peer.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
+	23, // 34: kineshim.v1.Peer.Replace:input_type -> kineshim.v1.ReplaceRequest
+	19, // 35: kineshim.v1.Peer.Migrate:input_type -> kineshim.v1.MigrateRequest
+	31, // 36: kineshim.v1.Peer.Verify:input_type -> kineshim.v1.VerifyRequest
+	53, // 37: kineshim.v1.Reads.ReadIndex:input_type -> kineshim.v1.ReadIndexRequest
+	55, // 38: kineshim.v1.Replication.Follow:input_type -> kineshim.v1.FollowRequest
+	41, // 39: kineshim.v1.Control.Status:input_type -> kineshim.v1.StatusRequest
+	9,  // 40: kineshim.v1.Control.Promote:input_type -> kineshim.v1.PromoteRequest
+	11, // 41: kineshim.v1.Control.PreviewForce:input_type -> kineshim.v1.PreviewForceRequest
+	13, // 42: kineshim.v1.Control.SetPaused:input_type -> kineshim.v1.SetPausedRequest
+	15, // 43: kineshim.v1.Control.Revoke:input_type -> kineshim.v1.RevokeRequest
+	17, // 44: kineshim.v1.Control.RaiseLevel:input_type -> kineshim.v1.RaiseLevelRequest
+	21, // 45: kineshim.v1.Control.UpgradePostgres:input_type -> kineshim.v1.UpgradePostgresRequest
+	23, // 46: kineshim.v1.Control.Replace:input_type -> kineshim.v1.ReplaceRequest
+	25, // 47: kineshim.v1.Control.PreviewAlone:input_type -> kineshim.v1.PreviewAloneRequest
+	29, // 48: kineshim.v1.Control.ServeAlone:input_type -> kineshim.v1.ServeAloneRequest
+	35, // 49: kineshim.v1.Control.History:input_type -> kineshim.v1.HistoryRequest
+	39, // 50: kineshim.v1.Control.Restore:input_type -> kineshim.v1.RestoreRequest
+	31, // 51: kineshim.v1.Control.Verify:input_type -> kineshim.v1.VerifyRequest
+	33, // 52: kineshim.v1.Control.AcceptLoss:input_type -> kineshim.v1.AcceptLossRequest
+	59, // 53: kineshim.v1.AuthorityPeer.Take:input_type -> kineshim.v1.TakeAuthorityRequest
+	61, // 54: kineshim.v1.AuthorityControl.Renew:input_type -> kineshim.v1.RenewAuthorityRequest
+	1,  // 55: kineshim.v1.Peer.Exchange:output_type -> kineshim.v1.NodeState
+	8,  // 56: kineshim.v1.Peer.BeginRebuild:output_type -> kineshim.v1.BeginRebuildResponse
+	10, // 57: kineshim.v1.Peer.Switchover:output_type -> kineshim.v1.PromoteResponse
+	14, // 58: kineshim.v1.Peer.SetPaused:output_type -> kineshim.v1.SetPausedResponse
+	16, // 59: kineshim.v1.Peer.Revoke:output_type -> kineshim.v1.RevokeResponse
+	18, // 60: kineshim.v1.Peer.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
+	24, // 61: kineshim.v1.Peer.Replace:output_type -> kineshim.v1.ReplaceResponse
+	20, // 62: kineshim.v1.Peer.Migrate:output_type -> kineshim.v1.MigrateResponse
+	32, // 63: kineshim.v1.Peer.Verify:output_type -> kineshim.v1.VerifyResponse
+	54, // 64: kineshim.v1.Reads.ReadIndex:output_type -> kineshim.v1.ReadIndexResponse
+	56, // 65: kineshim.v1.Replication.Follow:output_type -> kineshim.v1.FollowResponse
+	48, // 66: kineshim.v1.Control.Status:output_type -> kineshim.v1.StatusResponse
+	10, // 67: kineshim.v1.Control.Promote:output_type -> kineshim.v1.PromoteResponse
+	12, // 68: kineshim.v1.Control.PreviewForce:output_type -> kineshim.v1.PreviewForceResponse
+	14, // 69: kineshim.v1.Control.SetPaused:output_type -> kineshim.v1.SetPausedResponse
+	16, // 70: kineshim.v1.Control.Revoke:output_type -> kineshim.v1.RevokeResponse
+	18, // 71: kineshim.v1.Control.RaiseLevel:output_type -> kineshim.v1.RaiseLevelResponse
+	22, // 72: kineshim.v1.Control.UpgradePostgres:output_type -> kineshim.v1.UpgradePostgresResponse
+	24, // 73: kineshim.v1.Control.Replace:output_type -> kineshim.v1.ReplaceResponse
+	26, // 74: kineshim.v1.Control.PreviewAlone:output_type -> kineshim.v1.PreviewAloneResponse
+	30, // 75: kineshim.v1.Control.ServeAlone:output_type -> kineshim.v1.ServeAloneResponse
+	38, // 76: kineshim.v1.Control.History:output_type -> kineshim.v1.HistoryResponse
+	40, // 77: kineshim.v1.Control.Restore:output_type -> kineshim.v1.RestoreResponse
+	32, // 78: kineshim.v1.Control.Verify:output_type -> kineshim.v1.VerifyResponse
+	34, // 79: kineshim.v1.Control.AcceptLoss:output_type -> kineshim.v1.AcceptLossResponse
+	60, // 80: kineshim.v1.AuthorityPeer.Take:output_type -> kineshim.v1.TakeAuthorityResponse
+	62, // 81: kineshim.v1.AuthorityControl.Renew:output_type -> kineshim.v1.RenewAuthorityResponse
+	55, // [55:82] is the sub-list for method output_type
+	28, // [28:55] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_kineshim_proto_init() }
@@ -6333,14 +6196,15 @@ func file_kineshim_proto_init() {
 	if File_kineshim_proto != nil {
 		return
 	}
-	file_kineshim_proto_msgTypes[56].OneofWrappers = []any{}
+	file_kineshim_proto_msgTypes[43].OneofWrappers = []any{}
+	file_kineshim_proto_msgTypes[55].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kineshim_proto_rawDesc), len(file_kineshim_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   64,
+			NumMessages:   63,
 			NumExtensions: 0,
 			NumServices:   6,
 		},

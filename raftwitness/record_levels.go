@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/record"
 	"kineshim/internal/version"
 	"kineshim/raftwitness/incarnation"
@@ -32,7 +32,7 @@ func (n *Node) checkVersion(server string, c incarnation.Claim) error {
 	defer n.mu.Unlock()
 	n.programs[server] = p
 	if tooOld != nil {
-		n.refusals[server] = refused{why: tooOld.Error(), at: time.Now(), kind: health.TooOld}
+		n.refusals[server] = refused{why: tooOld.Error(), at: time.Now(), kind: healthcode.TooOld}
 		return tooOld
 	}
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/record"
 	"kineshim/internal/version"
 	"kineshim/raftwitness/incarnation"
@@ -150,7 +150,7 @@ func TestServerBeforeOldest_IsOnlyRefusedByTheOtherServer(t *testing.T) {
 
 	c.version("b", beforeOldest)
 	c.version("w", nil)
-	testenv.Until(t, "a refuses b", func() bool { return c.node("a").Status().Exclusions["b"] == health.TooOld })
+	testenv.Until(t, "a refuses b", func() bool { return c.node("a").Status().Exclusions["b"] == healthcode.TooOld })
 
 	c.stop("a")
 	testenv.Until(t, "b leads with the witness", func() bool { return c.node("b").LeaseLeft() > 0 })

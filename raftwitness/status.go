@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/record"
 	"kineshim/raftwitness/incarnation"
 	"kineshim/raftwitness/member"
@@ -39,7 +39,7 @@ type Status struct {
 	// Apart maps the name of each voter that this one currently can't communicate with to the reason.
 	// Exclusions classifies those reasons.
 	Apart      map[string]string
-	Exclusions map[string]health.Exclusion
+	Exclusions map[string]healthcode.Exclusion
 	// SplitFrom has the names of the voters whose committed histories contradict this one's. WasSplit
 	// stays true after one side has been replaced, until the servers are paired again.
 	SplitFrom []string
@@ -72,7 +72,7 @@ func (n *Node) Status() Status {
 	s.WasSplit = n.histories.splits.Any()
 	for _, m := range n.histories.splitFrom() {
 		s.SplitFrom = append(s.SplitFrom, m.Name)
-		s.Apart[m.Name], s.Exclusions[m.Name] = n.histories.explainSplit(m), health.Refused
+		s.Apart[m.Name], s.Exclusions[m.Name] = n.histories.explainSplit(m), healthcode.Refused
 	}
 	_, id := n.raft.LeaderWithID()
 	if s.Void != "" {
@@ -120,7 +120,7 @@ type refused struct {
 	why string
 	at  time.Time
 	// kind is health.Refused if it is empty.
-	kind health.Exclusion
+	kind healthcode.Exclusion
 }
 
 // refusedFor is how long a voter counts as refused after its last attempt. A leader calls every
@@ -128,23 +128,23 @@ type refused struct {
 const refusedFor = 10 * time.Second
 
 // apart returns Status.Apart and Status.Exclusions.
-func (n *Node) apart() (reasons map[string]string, kinds map[string]health.Exclusion) {
-	reasons, kinds = n.renewer.certificateProblems(), map[string]health.Exclusion{}
+func (n *Node) apart() (reasons map[string]string, kinds map[string]healthcode.Exclusion) {
+	reasons, kinds = n.renewer.certificateProblems(), map[string]healthcode.Exclusion{}
 	for name := range reasons {
-		kinds[name] = health.Refused
+		kinds[name] = healthcode.Refused
 	}
 	if f := n.raft.GetConfiguration(); f.Error() == nil {
 		for _, m := range n.notJoined(f.Configuration()) {
 			reasons[m.Name] = fmt.Sprintf("re-enrolled as %s, it has not joined yet. If certificates were renewed since, %s",
 				m.ServerID, incarnation.Wiped.Remedy(m))
-			kinds[m.Name] = health.NotJoined
+			kinds[m.Name] = healthcode.NotJoined
 		}
 	}
 	r, _ := n.Record()
 	for _, m := range r.Members {
 		if m.Lost {
 			reasons[m.Name] = "abandoned when this cluster continued without it; " + incarnation.Wiped.Remedy(m)
-			kinds[m.Name] = health.Refused
+			kinds[m.Name] = healthcode.Refused
 		}
 	}
 	n.mu.Lock()
@@ -153,7 +153,7 @@ func (n *Node) apart() (reasons map[string]string, kinds map[string]health.Exclu
 		if time.Since(r.at) > refusedFor {
 			delete(n.refusals, server)
 		} else if p, ok := n.voterOf(server); ok {
-			reasons[p.Name], kinds[p.Name] = r.why, cmp.Or(r.kind, health.Refused)
+			reasons[p.Name], kinds[p.Name] = r.why, cmp.Or(r.kind, healthcode.Refused)
 		}
 	}
 	return reasons, kinds

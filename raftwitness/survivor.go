@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
 	"kineshim/raftwitness/transport"
@@ -97,7 +97,7 @@ func (n *Node) noteDisowned(m record.Member, address string, err error) {
 
 	refusal := refused{why: why.Error(), at: time.Now()}
 	if errors.Is(why, errDisowned) {
-		refusal.kind = health.Disowned
+		refusal.kind = healthcode.Disowned
 	}
 
 	n.mu.Lock()

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // Action is what a server does in its turn. Each includes those before it.
@@ -41,13 +42,13 @@ func (a Action) command() string { return restartCommand + wordings[a].flag }
 // cures reports whether the action ends a failing condition of its server.
 func (a Action) cures(c health.Condition) bool {
 	switch c.Code {
-	case health.SettingsUnapplied:
+	case healthcode.SettingsUnapplied:
 		needsMore := func(warning string) bool {
-			return !strings.Contains(warning, health.PhraseRestartToApply) &&
-				!strings.Contains(warning, health.PhraseNotPreloaded)
+			return !strings.Contains(warning, healthcode.PhraseRestartToApply) &&
+				!strings.Contains(warning, healthcode.PhraseNotPreloaded)
 		}
 		return !slices.ContainsFunc(c.Lines(), needsMore)
-	case health.K3sCertificateExpired:
+	case healthcode.K3sCertificateExpired:
 		return a == K3s // a reboot needs a server that can take the pods
 	}
 	return false

@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/workloads/rules"
 )
 
@@ -80,8 +81,8 @@ func (j *Job) Step(ctx context.Context, kv etcdserverpb.KVClient, server Server)
 	s := &step{Job: j, server: server}
 	err := s.load(ctx, kv)
 	if errors.Is(err, errInvalid) {
-		invalid := health.Fail(health.RestartStopped, "", "The request for a rolling restart is invalid.").Do(CancelCommand)
-		return Result{Conditions: []health.Condition{invalid, health.Pass(health.WindowMissed, s.view.Self)}}, nil
+		invalid := health.Fail(healthcode.RestartStopped, "", nil).Say("The request for a rolling restart is invalid.").Do(CancelCommand)
+		return Result{Conditions: []health.Condition{invalid, health.Pass(healthcode.WindowMissed, s.view.Self)}}, nil
 	}
 	if err != nil {
 		return Result{}, err

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 const bothReboot = "node2 reboot node1 reboot"
@@ -35,7 +36,7 @@ func TestJob_NeverFreesABegunTurn(t *testing.T) {
 				fault(w.servers[1])
 				w.ask(Reboot)
 				w.run(time.Hour)
-				w.expect("node2 reboot", health.RestartStopped)
+				w.expect("node2 reboot", healthcode.RestartStopped)
 
 				w.cancel()
 				w.run(time.Hour)
@@ -60,7 +61,7 @@ func TestJob_StopsBeforeAnyAction(t *testing.T) {
 		"node1 has restarted before its turn":    func(w *world) { w.servers[0].instance++ },
 		"node2 hasn't acknowledged":              func(w *world) { w.servers[1].nextStep = time.Now().Add(time.Hour) },
 		"node2 can't begin: paused": func(w *world) {
-			w.problem = new(health.Fail(health.FailoverPaused, "", "paused"))
+			w.problem = new(health.Fail(healthcode.FailoverPaused, "", nil).Say("paused"))
 		},
 	} {
 		simulate(t, func(w *world) {
@@ -68,7 +69,7 @@ func TestJob_StopsBeforeAnyAction(t *testing.T) {
 			fault(w)
 			w.run(2 * time.Hour)
 
-			w.expect("", health.RestartStopped)
+			w.expect("", healthcode.RestartStopped)
 			if got := w.request().Stopped; !strings.Contains(got, want) {
 				t.Errorf("stopped with %q, want %q", got, want)
 			}
@@ -77,8 +78,8 @@ func TestJob_StopsBeforeAnyAction(t *testing.T) {
 }
 
 func TestJob_IgnoresOnlyWhatItCures(t *testing.T) {
-	pending := health.PhraseRestartToApply + "listen"
-	expired := health.Fail(health.K3sCertificateExpired, "node2", "expired")
+	pending := healthcode.PhraseRestartToApply + "listen"
+	expired := health.Fail(healthcode.K3sCertificateExpired, "node2", nil).Say("expired")
 
 	for _, c := range []struct {
 		action  Action
@@ -87,25 +88,25 @@ func TestJob_IgnoresOnlyWhatItCures(t *testing.T) {
 	}{
 		// These outlast node2's restart, so node1 is spared.
 		{K3s, expired, "node2 k3s"},
-		{Kineshim, health.Settings("node2", []string{pending, health.PhraseNotPreloaded}), "node2 kineshim"},
+		{Kineshim, healthcode.Settings("node2", []string{pending, healthcode.PhraseNotPreloaded}), "node2 kineshim"},
 
 		{Kineshim, expired, ""},
-		{Kineshim, health.Settings("witness", []string{pending}), ""},
-		{Kineshim, health.Settings("node2", []string{pending, "the file is invalid"}), ""},
-		{Kineshim, health.Unsure(health.RestartNeeded, "node2", "PostgreSQL is no longer installed."), ""},
+		{Kineshim, healthcode.Settings("witness", []string{pending}), ""},
+		{Kineshim, healthcode.Settings("node2", []string{pending, "the file is invalid"}), ""},
+		{Kineshim, health.Unsure(healthcode.RestartNeeded, "node2", nil).Say("PostgreSQL is no longer installed."), ""},
 	} {
 		simulate(t, func(w *world) {
 			w.problem = &c.problem
 			w.ask(c.action)
 			w.run(30 * time.Minute)
-			w.expect(c.want, health.RestartStopped)
+			w.expect(c.want, healthcode.RestartStopped)
 		})
 	}
 }
 
 func TestJob_ContinuesWhileAPartIsLeftOut(t *testing.T) {
 	simulate(t, func(w *world) {
-		w.problem = new(health.Fail(health.PartLeftOut, "node2", "crashed"))
+		w.problem = new(health.Fail(healthcode.PartLeftOut, "node2", nil).Say("crashed"))
 		w.ask(Kineshim)
 		w.run(30 * time.Minute)
 		w.expect("node2 kineshim node1 kineshim")
@@ -113,9 +114,9 @@ func TestJob_ContinuesWhileAPartIsLeftOut(t *testing.T) {
 }
 
 func TestJob_ContinuesWhileKeysOrHistoryGrow(t *testing.T) {
-	for _, code := range []health.Code{health.KeysNearLimit, health.CompactionMissing} {
+	for _, code := range []health.Code{healthcode.KeysNearLimit, healthcode.CompactionMissing} {
 		simulate(t, func(w *world) {
-			w.problem = new(health.Fail(code, "", "growing"))
+			w.problem = new(health.Fail(code, "", nil).Say("growing"))
 			w.ask(Kineshim)
 			w.run(30 * time.Minute)
 			w.expect("node2 kineshim node1 kineshim")
@@ -125,7 +126,7 @@ func TestJob_ContinuesWhileKeysOrHistoryGrow(t *testing.T) {
 
 func TestJob_ContinuesWhileADatabaseIsRefused(t *testing.T) {
 	simulate(t, func(w *world) {
-		w.problem = new(health.Fail(health.DatabaseRefused, "node1", "it filled the lock table"))
+		w.problem = new(health.Fail(healthcode.DatabaseRefused, "node1", nil).Say("it filled the lock table"))
 		w.ask(Kineshim)
 		w.run(30 * time.Minute)
 		w.expect("node2 kineshim node1 kineshim")
@@ -156,7 +157,7 @@ func TestJob_RestoredKeyRaisesNoDismissedAlarm(t *testing.T) {
 		w.servers[1].unstartable = errors.New("unknown key")
 		w.ask(Reboot)
 		w.run(10 * time.Minute)
-		w.expect("", health.RestartStopped)
+		w.expect("", healthcode.RestartStopped)
 
 		w.cancel()
 		w.run(2 * time.Minute)
@@ -177,7 +178,7 @@ func TestJob_ReplacedServerEndsItsTurn(t *testing.T) {
 		w.run(30 * time.Minute)
 		w.must(os.Remove(lost.job.StateFile))
 		w.run(time.Hour)
-		w.expect("node2 reboot", health.RestartStopped)
+		w.expect("node2 reboot", healthcode.RestartStopped)
 
 		lost.downtime = time.Minute
 		w.ask(Reboot)
@@ -190,7 +191,7 @@ func TestJob_RefusesAnUnknownAction(t *testing.T) {
 	simulate(t, func(w *world) {
 		w.ask("poweroff")
 		w.run(10 * time.Minute)
-		w.expect("", health.RestartStopped)
+		w.expect("", healthcode.RestartStopped)
 
 		w.cancel()
 		w.run(2 * time.Minute)

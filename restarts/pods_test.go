@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 func withApplications(t *testing.T, run func(*world)) {
@@ -53,8 +54,8 @@ func TestPods_MissingOneStopsTheRunUntilItIsAccepted(t *testing.T) {
 			w.application(name).startsIn = never
 			w.ask(Reboot)
 			w.run(20 * time.Minute)
-			w.expect("node2 reboot", health.RestartStopped)
-			w.expectAlarmSays(health.RestartStopped, want, "A new run, or --cancel, accepts that")
+			w.expect("node2 reboot", healthcode.RestartStopped)
+			w.expectAlarmSays(healthcode.RestartStopped, want, "A new run, or --cancel, accepts that")
 
 			w.application(name).pods[0].readyAt = time.Now().Add(never) // or it would be the next one
 			w.ask(Reboot)
@@ -99,8 +100,8 @@ func TestPods_WindowSparesTheOtherServer(t *testing.T) {
 		w.application("dns").startsIn = never
 		w.run(27 * time.Hour)
 
-		w.expect("node2 reboot", health.RestartStopped, health.WindowMissed)
-		w.expectAlarmSays(health.RestartStopped, "pod dns-1")
+		w.expect("node2 reboot", healthcode.RestartStopped, healthcode.WindowMissed)
+		w.expectAlarmSays(healthcode.RestartStopped, "pod dns-1")
 	})
 }
 
@@ -113,7 +114,7 @@ func TestPods_StopTheRunIfInDoubt(t *testing.T) {
 		"unknown whether its pods are ready again: refused": func(w *world) { w.apiError = errors.New("refused") },
 		"pod camera-1": func(w *world) {
 			w.application("camera").startsIn = never
-			w.problem = new(health.Fail(health.FailoverPaused, "", "another problem"))
+			w.problem = new(health.Fail(healthcode.FailoverPaused, "", nil).Say("another problem"))
 		},
 	} {
 		withApplications(t, func(w *world) {
@@ -123,7 +124,7 @@ func TestPods_StopTheRunIfInDoubt(t *testing.T) {
 			fault(w)
 			w.run(20 * time.Minute)
 
-			w.expect("node2 reboot", health.RestartStopped)
+			w.expect("node2 reboot", healthcode.RestartStopped)
 			if got := w.request().Stopped; !regexp.MustCompile(want).MatchString(got) {
 				w.t.Errorf("stopped with %q, want %q", got, want)
 			}
@@ -136,8 +137,8 @@ func TestPods_UnknownOnesPreventOnlyAReboot(t *testing.T) {
 		w.apiError = errors.New("refused")
 		w.ask(Reboot)
 		w.run(20 * time.Minute)
-		w.expect("", health.RestartStopped)
-		w.expectAlarmSays(health.RestartStopped, "unknown which pods are ready: refused")
+		w.expect("", healthcode.RestartStopped)
+		w.expectAlarmSays(healthcode.RestartStopped, "unknown which pods are ready: refused")
 
 		w.ask(K3s)
 		w.run(10 * time.Minute)
@@ -156,8 +157,8 @@ func TestPods_OneThatFailsAgainHoldsTheSecondTurn(t *testing.T) {
 
 		w.application("dns").pods[1].readyAt = time.Now().Add(never)
 		w.run(20 * time.Minute)
-		w.expect("node2 reboot", health.RestartStopped)
-		w.expectAlarmSays(health.RestartStopped, "pod dns-1")
+		w.expect("node2 reboot", healthcode.RestartStopped)
+		w.expectAlarmSays(healthcode.RestartStopped, "pod dns-1")
 	})
 }
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 func TestReboot_WaitsForALock(t *testing.T) {
@@ -28,8 +28,8 @@ func TestReboot_LockForAWholeWindowIsNamed(t *testing.T) {
 	withWork(t, Reboot, "", func(w *world) {
 		w.servers[0].lockedUntil = time.Now().Add(3 * time.Hour)
 		w.run(3 * time.Hour)
-		w.expect("", health.WindowMissed)
-		w.expectAlarmSays(health.WindowMissed, errLocked.Error())
+		w.expect("", healthcode.WindowMissed)
+		w.expectAlarmSays(healthcode.WindowMissed, errLocked.Error())
 
 		w.run(24 * time.Hour)
 		w.expect("node1 reboot")
@@ -41,7 +41,7 @@ func TestReboot_RefusedIsNoBegunTurn(t *testing.T) {
 		w.servers[1].refusesUntil = time.Now().Add(time.Hour)
 		w.ask(Reboot)
 		w.run(5 * time.Minute)
-		w.expect("", health.RestartStopped)
+		w.expect("", healthcode.RestartStopped)
 
 		w.ask(K3s)
 		w.run(time.Hour)

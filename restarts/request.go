@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // AcknowledgeWithin is how long a request waits for both servers, whose timers run every minute.
@@ -111,17 +112,17 @@ func (q Request) InProgress() bool {
 // Ignores reports whether a condition doesn't count as a problem before a turn, or after it.
 func (q Request) Ignores(c health.Condition) bool {
 	switch {
-	case c.Code.Check().Unit == health.RestartUnit:
+	case healthcode.Lookup(c.Code).Unit == healthcode.RestartUnit:
 		return true
 	case !c.Fails():
 		return false
-	case c.Code == health.RestartNeeded, q.excusesBackup(c):
+	case c.Code == healthcode.RestartNeeded, q.excusesBackup(c):
 		return true
-	case c.Code == health.PartLeftOut: // it would block the upgrade that fixes it
+	case c.Code == healthcode.PartLeftOut: // it would block the upgrade that fixes it
 		return true
-	case c.Code == health.KeysNearLimit, c.Code == health.CompactionMissing: // their remedies need a restart
+	case c.Code == healthcode.KeysNearLimit, c.Code == healthcode.CompactionMissing: // their remedies need a restart
 		return true
-	case c.Code == health.DatabaseRefused: // one application's bug must not stop the servers' updates
+	case c.Code == healthcode.DatabaseRefused: // one application's bug must not stop the servers' updates
 		return true
 	}
 
@@ -163,7 +164,7 @@ func (q Request) Remedy() (steps []string) {
 			t.Server, wordings[t.Action].byHand))
 	} else if t, found := q.find(Asked); found {
 		steps = append(steps, fmt.Sprintf("on %s, check the clock, and: "+
-			"systemctl status %s.timer %[2]s", t.Server, health.RestartUnit))
+			"systemctl status %s.timer %[2]s", t.Server, healthcode.RestartUnit))
 	}
 
 	return append(steps, "when the problem is fixed, start again, for both servers: "+q.next().Action.command(),
@@ -172,7 +173,7 @@ func (q Request) Remedy() (steps []string) {
 
 // Condition returns the result of RestartStopped, whose summary describes the request in any case.
 func (q Request) Condition() health.Condition {
-	c := health.Pass(health.RestartStopped, "")
+	c := health.Pass(healthcode.RestartStopped, "")
 	name := fmt.Sprintf("The rolling restart of %s by %s", q.Asked.Format("2006-01-02 15:04 -07:00"), q.By)
 
 	switch {
@@ -180,7 +181,7 @@ func (q Request) Condition() health.Condition {
 	case q.Succeeded():
 		c.Summary = name + " has succeeded."
 	case q.Failed():
-		return health.Fail(c.Code, "", "%s has stopped.", name).Because(q.Stopped).Do(q.Remedy()...)
+		return health.Fail(c.Code, "", nil).Say("%s has stopped.", name).Because(q.Stopped).Do(q.Remedy()...)
 	case q.InProgress() && q.Canceled != "":
 		c.Summary = name + " was canceled, but " + q.Progress() + "."
 	case q.InProgress():

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // AllowRebootFile lets the update window reboot its server, if root owns it.
@@ -96,7 +97,7 @@ func (s *step) requestUnattended(ctx context.Context, id string, action Action) 
 
 func (s *step) windowCondition(work Work) health.Condition {
 	self := s.view.Self
-	c := health.Pass(health.WindowMissed, self)
+	c := health.Pass(healthcode.WindowMissed, self)
 	prevented := s.memory.Due.Prevented
 	if s.request.Unattended {
 		prevented = cmp.Or(prevented, s.request.Canceled)
@@ -105,12 +106,12 @@ func (s *step) windowCondition(work Work) health.Condition {
 
 	switch {
 	case s.windowErr != nil:
-		return health.Fail(c.Code, self, "%s can't read the update window.", self).Because(s.windowErr.Error()).
+		return health.Fail(c.Code, self, nil).Say("%s can't read the update window.", self).Because(s.windowErr.Error()).
 			Do("set it again: see shimctl maintenance window --help")
 	case s.window == nil:
 		return c
 	case work.Action != "" && time.Now().After(s.memory.Due.By) && !runsLate:
-		return health.Fail(c.Code, self, "The update window has passed, and %s must still %s.", self, work.Action.Verb()).
+		return health.Fail(c.Code, self, nil).Say("The update window has passed, and %s must still %s.", self, work.Action.Verb()).
 			Because(self+": "+work.Why, prevented).
 			Do("when the cluster is otherwise healthy, for both servers: " + work.Action.command())
 	}
@@ -127,7 +128,7 @@ func (s *step) windowCondition(work Work) health.Condition {
 		c = c.Because(fmt.Sprintf("%s will %s in it: %s.", self, work.Action.Verb(), work.Why))
 	}
 	for _, code := range work.Cures {
-		c.Defers = append(c.Defers, string(code))
+		c = c.Add(healthcode.Defers, string(code))
 	}
 	return c
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // withWork simulates servers that need these actions, and have a window from 01:00 to 02:00.
@@ -14,7 +15,7 @@ func withWork(t *testing.T, node1, node2 Action, run func(*world)) {
 	simulate(t, func(w *world) {
 		w.put(WindowKey, []byte("daily 01:00-02:00 UTC"))
 		for i, action := range []Action{node1, node2} {
-			w.servers[i].work = Work{Action: action, Cures: []health.Code{health.RestartNeeded}}
+			w.servers[i].work = Work{Action: action, Cures: []health.Code{healthcode.RestartNeeded}}
 		}
 		run(w)
 	})
@@ -22,8 +23,8 @@ func withWork(t *testing.T, node1, node2 Action, run func(*world)) {
 
 func (w *world) expectDeferral(want bool) {
 	w.t.Helper()
-	report := health.Report{w.servers[0].report[health.WindowMissed]}
-	if got := report.AwaitsWindow(health.Fail(health.RestartNeeded, "node1", "")); got != want {
+	report := health.Report{w.servers[0].report[healthcode.WindowMissed]}
+	if got := healthcode.AwaitsWindow(report, health.Fail(healthcode.RestartNeeded, "node1", nil)); got != want {
 		w.t.Fatalf("the alarm is deferred: %t, want %t", got, want)
 	}
 }
@@ -53,7 +54,7 @@ func TestWindow_WrongDiagnosisCostsOneRunAndAlarms(t *testing.T) {
 		w.put(RequestKey, nil) // a restore
 		w.run(time.Hour)
 
-		w.expect("node1 kineshim", health.WindowMissed)
+		w.expect("node1 kineshim", healthcode.WindowMissed)
 		w.expectDeferral(false)
 	})
 }
@@ -74,13 +75,13 @@ func TestWindow_LateWorkWaitsQuietlyForTheNext(t *testing.T) {
 
 func TestWindow_MissedIsAnAlarmUntilTheNextRun(t *testing.T) {
 	withWork(t, Kineshim, "", func(w *world) {
-		w.problem = new(health.Fail(health.FailoverPaused, "", "paused"))
+		w.problem = new(health.Fail(healthcode.FailoverPaused, "", nil).Say("paused"))
 		w.run(2 * time.Hour)
 		w.problem = nil
 		w.run(time.Hour)
 
-		w.expect("", health.WindowMissed)
-		if c := w.servers[0].report[health.WindowMissed]; !slices.Contains(c.Details, "paused") {
+		w.expect("", healthcode.WindowMissed)
+		if c := w.servers[0].report[healthcode.WindowMissed]; !slices.Contains(c.Details, "paused") {
 			t.Errorf("the cause is missing: %q", c.Details)
 		}
 
@@ -95,7 +96,7 @@ func TestWindow_NothingBeginsAfterItsEnd(t *testing.T) {
 		w.run(2 * time.Hour)
 		w.servers[1].busy = nil
 		w.run(time.Hour)
-		w.expect("", health.WindowMissed)
+		w.expect("", healthcode.WindowMissed)
 	})
 }
 
@@ -120,7 +121,7 @@ func TestWindow_StoppedRunBlocksUntilCanceled(t *testing.T) {
 
 		w.servers[0].unstartable = nil
 		w.run(25 * time.Hour)
-		w.expect("", health.RestartStopped, health.WindowMissed)
+		w.expect("", healthcode.RestartStopped, healthcode.WindowMissed)
 
 		w.cancel()
 		w.run(24 * time.Hour)

@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/k3s/k3sdata"
 )
 
@@ -30,7 +31,7 @@ type WindowReboot struct {
 // excusesBackup reports whether a condition is a failed backup that must not hold up the window's reboot.
 func (q Request) excusesBackup(c health.Condition) bool {
 	t, begun := q.find(Begun)
-	return c.Code == health.VolumeBackupFailed && q.Unattended && begun && t.Action == Reboot
+	return c.Code == healthcode.VolumeBackupFailed && q.Unattended && begun && t.Action == Reboot
 }
 
 // loadReboot returns the zero value for a key that is missing or invalid.

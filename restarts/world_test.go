@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/process/service"
 )
 
@@ -338,7 +339,7 @@ func (w *world) must(err error) {
 func (w *world) expect(actions string, failing ...health.Code) {
 	w.t.Helper()
 	var got []health.Code
-	for _, code := range []health.Code{health.RestartStopped, health.WindowMissed} {
+	for _, code := range []health.Code{healthcode.RestartStopped, healthcode.WindowMissed} {
 		if w.servers[0].report[code].Status != health.OK {
 			got = append(got, code)
 		}

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 func (k *keeper) reportHeld() {
@@ -19,7 +19,7 @@ func (k *keeper) reportHeld() {
 	k.report(problem)
 }
 
-func noCarrier(link string) string { return link + health.PhraseNoCarrier }
+func noCarrier(link string) string { return link + healthcode.PhraseNoCarrier }
 
 // fail reports a failure, which is retried after retryEvery. It returns false.
 func (k *keeper) fail(now time.Time, err error) bool {

@@ -8,7 +8,7 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"kineshim/internal/health"
+	"kineshim/internal/health/appstatus"
 	pb "kineshim/proto"
 	"kineshim/workloads/rules"
 )
@@ -72,12 +72,12 @@ func (m *Manager) observePods(ctx context.Context, a *api) error {
 }
 
 // Applications returns this server's view, without waiting. Show it only Under the health report.
-func (m *Manager) Applications() health.Applications {
+func (m *Manager) Applications() appstatus.Applications {
 	s := m.standpoint()
 	if s.disabled {
-		return health.Applications{}
+		return appstatus.Applications{}
 	}
-	all := health.Applications{Watched: true, PowerSwitches: slices.Sorted(maps.Keys(s.settings.Fence))}
+	all := appstatus.Applications{Watched: true, PowerSwitches: slices.Sorted(maps.Keys(s.settings.Fence))}
 	switch {
 	case s.blind || !s.current() || time.Since(s.survey.at) > 2*surveyEvery:
 		all.Unknown = s.self + " has no current answer from Kubernetes"
@@ -94,22 +94,22 @@ func (m *Manager) Applications() health.Applications {
 	return all
 }
 
-func withBackup(v rules.Volume, catalog *Catalog) health.Volume {
+func withBackup(v rules.Volume, catalog *Catalog) appstatus.Volume {
 	e := catalog.entry(v.ClaimUID)
-	return health.Volume{Name: v.Name, On: v.On, BackupAt: e.BackupAt, BackupUnknown: catalog == nil,
+	return appstatus.Volume{Name: v.Name, On: v.On, BackupAt: e.BackupAt, BackupUnknown: catalog == nil,
 		Empty: e.Unused && e.BackupAt.IsZero()}
 }
 
-func (s standpoint) row(a rules.Application) health.Application {
-	row := health.Application{Name: a.Ref(), Kind: a.Kind, State: health.AppUp, Ready: a.Ready, Wanted: a.Wanted, On: a.On}
+func (s standpoint) row(a rules.Application) appstatus.Application {
+	row := appstatus.Application{Name: a.Ref(), Kind: a.Kind, State: appstatus.AppUp, Ready: a.Ready, Wanted: a.Wanted, On: a.On}
 	row.OptedIn = a.OptedIn
 	switch {
 	case slices.Contains(s.outage.All(), a.Workload):
-		row.State = health.AppDown
+		row.State = appstatus.AppDown
 	case a.Ready == 0:
-		row.State = health.AppNotReady
+		row.State = appstatus.AppNotReady
 	case len(a.On) > 1:
-		row.IfFails = health.StaysUp
+		row.IfFails = appstatus.StaysUp
 	default:
 		outcomes := s.survey.outcomes[a.On[0]]
 		o := outcomes[slices.IndexFunc(outcomes, func(o rules.Outcome) bool { return o.Workload == a.Workload })]
@@ -130,13 +130,13 @@ func (s standpoint) fate(o rules.Outcome, machine string) string {
 	})
 	switch {
 	case o.Kind == rules.Pinned || o.Blocked:
-		return health.StaysDown
+		return appstatus.StaysDown
 	case !registered:
-		return health.LeftToKubernetes
+		return appstatus.LeftToKubernetes
 	case o.Kind == rules.Stateless:
-		return health.Moves
+		return appstatus.Moves
 	case hasSwitch:
-		return health.MovesAfterCut
+		return appstatus.MovesAfterCut
 	}
-	return health.NeedsNodeOff
+	return appstatus.NeedsNodeOff
 }

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/workloads/rules"
 )
 
@@ -28,7 +28,7 @@ type CatalogEntry struct {
 	// Unused means that it had no files at the last attempt.
 	Unused bool
 	// Restore is zero unless its current directory comes from a restore or a release.
-	Restore health.Restore
+	Restore healthcode.Restore
 	// Move is zero unless the claim is being moved, or its current directory comes from a move.
 	Move VolumeMove
 }
@@ -62,7 +62,7 @@ func (c *Catalog) lacks(claim rules.LocalClaim) bool {
 }
 
 // restores returns the recent ones, the latest first.
-func (c *Catalog) restores() (all []health.Restore) {
+func (c *Catalog) restores() (all []healthcode.Restore) {
 	if c == nil {
 		return nil
 	}
@@ -72,10 +72,10 @@ func (c *Catalog) restores() (all []health.Restore) {
 		}
 	}
 
-	slices.SortFunc(all, func(a, b health.Restore) int {
+	slices.SortFunc(all, func(a, b healthcode.Restore) int {
 		return cmp.Or(b.At.Compare(a.At), cmp.Compare(a.Claim, b.Claim))
 	})
-	return all[:min(len(all), health.MaxRestores)]
+	return all[:min(len(all), healthcode.MaxRestores)]
 }
 
 // excuseRestored counts the applications that have just been restored as starting. As pending ones,

@@ -13,6 +13,7 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/workloads/liveness"
 	"kineshim/workloads/rules"
 )
@@ -147,7 +148,7 @@ func (m *Manager) Conditions() []health.Condition {
 	s := m.standpoint()
 	if s.disabled {
 		s = standpoint{self: s.self, other: s.other}
-		s.schedulable = health.Pass(health.NodeUnschedulable, s.self)
+		s.schedulable = health.Pass(healthcode.NodeUnschedulable, s.self)
 		pods := s.pods()
 		for i := range pods {
 			pods[i].Disabled = true
@@ -211,10 +212,10 @@ func (s standpoint) returning(server string) bool {
 
 func (s standpoint) access() health.Condition {
 	if s.failure == nil {
-		return health.Pass(health.KubernetesUnreachable, s.self)
+		return health.Pass(healthcode.KubernetesUnreachable, s.self)
 	}
 	fail := func(summary string) health.Condition {
-		return health.Fail(health.KubernetesUnreachable, s.self, summary, s.self).
+		return health.Fail(healthcode.KubernetesUnreachable, s.self, nil).Say(summary, s.self).
 			Because(fmt.Sprintf("%s can't move pods: %v", s.self, s.failure))
 	}
 	_, otherCA := errors.AsType[*tls.CertificateVerificationError](s.failure)
@@ -232,39 +233,39 @@ func (s standpoint) access() health.Condition {
 
 func (s standpoint) nodes() (all []health.Condition) {
 	for _, name := range []string{s.self, s.other} {
-		ready, inService := health.Pass(health.NodeNotReady, name), health.Pass(health.MaintenanceOn, name)
+		ready, inService := health.Pass(healthcode.NodeNotReady, name), health.Pass(healthcode.MaintenanceOn, name)
 		if slices.Contains(s.notReady, name) {
-			ready = health.Fail(health.NodeNotReady, name, "The Node of %s is not Ready.", name).Do(checkK3s(name))
+			ready = health.Fail(healthcode.NodeNotReady, name, nil).Say("The Node of %s is not Ready.", name).Do(checkK3s(name))
 		}
 		if ready.Fails() && (s.returning(name) || slices.Contains(s.joining, name)) {
 			ready = ready.Wait(awaitK3s(name), "", "")
 		}
-		lifted := health.Pass(health.MaintenanceLifted, name)
+		lifted := health.Pass(healthcode.MaintenanceLifted, name)
 		if slices.Contains(s.lifted, name) {
-			lifted = health.Fail(health.MaintenanceLifted, name,
+			lifted = health.Fail(healthcode.MaintenanceLifted, name, nil).Say(
 				"The maintenance of %s was ended, because the other server is lost.", name).
 				Do("don't switch " + name + " off: it runs the applications. Bring the other server back first")
 		}
 		if slices.Contains(s.maintenance, name) {
-			inService = health.Fail(health.MaintenanceOn, name, "%s is in maintenance, and takes no pods.", name).
+			inService = health.Fail(healthcode.MaintenanceOn, name, nil).Say("%s is in maintenance, and takes no pods.", name).
 				Do(endMaintenance(name))
 		}
 		all = append(all, ready, inService, lifted)
 	}
-	return append(all, s.schedulable, s.address(), s.power(), health.Pass(health.ServerSwitchedOff, s.self))
+	return append(all, s.schedulable, s.address(), s.power(), health.Pass(healthcode.ServerSwitchedOff, s.self))
 }
 
 func (s standpoint) volumes() []health.Condition {
 	if s.copiesUnknown != nil {
-		return []health.Condition{health.Unsure(health.VolumeDegraded, "", s.copiesUnknown.Error())}
+		return []health.Condition{health.Unsure(healthcode.VolumeDegraded, "", nil).Say("%s", s.copiesUnknown.Error())}
 	}
-	all := []health.Condition{health.Pass(health.VolumeDegraded, "")}
+	all := []health.Condition{health.Pass(healthcode.VolumeDegraded, "")}
 	if len(s.rebuilding) > 0 {
-		all[0] = health.Fail(health.VolumeDegraded, "", "A Longhorn volume has only one good copy.").Because(s.rebuilding...).
+		all[0] = health.Fail(healthcode.VolumeDegraded, "", nil).Say("A Longhorn volume has only one good copy.").Because(s.rebuilding...).
 			Do("don't restart that server until Longhorn has rebuilt the other copy. Longhorn's page shows the progress")
 	}
 	if len(s.single) > 0 {
-		all = append(all, health.Fail(health.VolumeSingleCopy, "",
+		all = append(all, health.Fail(healthcode.VolumeSingleCopy, "", nil).Say(
 			"A Longhorn volume has only one good copy, and is not being rebuilt.").Because(s.single...))
 	}
 	return all

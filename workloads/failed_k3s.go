@@ -8,6 +8,7 @@ import (
 	core "k8s.io/api/core/v1"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/k3s/k3sdata"
 	"kineshim/workloads/rules"
 )
@@ -92,9 +93,9 @@ func (m *Manager) takeOver(ctx context.Context, a *api, c *rules.Cluster, why st
 func (s standpoint) address() health.Condition {
 	isInstalling := slices.Contains(s.joining, s.AddressOn) && !s.survey.hasUsersApplications()
 	if !slices.Contains(s.notReady, s.AddressOn) || isInstalling {
-		return health.Pass(health.AddressWithoutNode, "")
+		return health.Pass(healthcode.AddressWithoutNode, "")
 	}
-	c := health.Fail(health.AddressWithoutNode, "",
+	c := health.Fail(healthcode.AddressWithoutNode, "", nil).Say(
 		"APPLICATIONS ARE DOWN: the virtual address is on %s, whose Node is not Ready.", s.AddressOn).
 		Because("requests to the virtual address need k3s on " + s.AddressOn)
 	for _, name := range []string{s.self, s.other} {

@@ -8,7 +8,7 @@ import (
 	core "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/workloads/rules"
 )
 
@@ -20,7 +20,7 @@ func TestManager_TakesOverOnceFromFailedK3s(t *testing.T) {
 		w.run(2 * time.Minute)
 		w.require("web has moved", w.node2.runs(web) == web.replicas)
 		w.require("no second switchover", w.primary == w.node1)
-		w.require("the outage is reported", w.node2.advises(health.AddressWithoutNode, "", "promote node2"))
+		w.require("the outage is reported", w.node2.advises(healthcode.AddressWithoutNode, "", "promote node2"))
 	})
 }
 
@@ -37,11 +37,11 @@ func TestManager_TakesBackAfterRestart(t *testing.T) {
 			w.node2.kill()
 			w.run(tickEvery)
 			w.await("node2 takes the address back", 5*time.Second, returned)
-			w.require("no outage is reported", !w.node2.reports(health.AddressWithoutNode))
+			w.require("no outage is reported", !w.node2.reports(healthcode.AddressWithoutNode))
 		}
 		w.node2.kill()
 		w.run(time.Minute)
-		w.require("a crash loop is limited, and reported", !returned() && w.node2.reports(health.AddressWithoutNode))
+		w.require("a crash loop is limited, and reported", !returned() && w.node2.reports(healthcode.AddressWithoutNode))
 	})
 }
 
@@ -76,9 +76,9 @@ func TestManager_FirstStartOfK3sIsNoOutage(t *testing.T) {
 			w.mu.Lock()
 
 			w.require(name+": observed", err == nil)
-			w.require(name+": the outage", w.node1.reports(health.AddressWithoutNode) == c.down)
-			w.require(name+": the pods", w.node1.reports(health.PodsPinned) == c.down)
-			w.require(name+": the advice", w.node1.condition(health.NodeNotReady, "node1").Waiting == c.waits)
+			w.require(name+": the outage", w.node1.reports(healthcode.AddressWithoutNode) == c.down)
+			w.require(name+": the pods", w.node1.reports(healthcode.PodsPinned) == c.down)
+			w.require(name+": the advice", w.node1.condition(healthcode.NodeNotReady, "node1").Waiting == c.waits)
 		})
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/workloads/rules"
 )
 
@@ -18,21 +19,21 @@ func (s standpoint) pods() (all []health.Condition) {
 		workloads []rules.Workload
 		explain   func(c health.Condition, down string) health.Condition
 	}{
-		{health.PodsWaiting, o.Waiting, s.waiting}, {health.PodsPending, o.Pending, s.pending},
-		{health.PodsPinned, o.Pinned, s.pinned},
+		{healthcode.PodsWaiting, o.Waiting, s.waiting}, {healthcode.PodsPending, o.Pending, s.pending},
+		{healthcode.PodsPinned, o.Pinned, s.pinned},
 	} {
 		switch {
 		case len(one.workloads) > 0:
-			c := health.Fail(one.code, "", "APPLICATIONS ARE DOWN").Because("no pod is ready of " + named(one.workloads))
+			c := health.Fail(one.code, "", nil).Say("APPLICATIONS ARE DOWN").Because("no pod is ready of " + named(one.workloads))
 			all = append(all, naming(one.explain(c, down), one.workloads))
 		case len(o.Starting) > 0:
-			c := health.Unsure(one.code, "", "These applications are starting: "+named(o.Starting)+".")
+			c := health.Unsure(one.code, "", nil).Say("%s", "These applications are starting: "+named(o.Starting)+".")
 			all = append(all, naming(c, o.Starting))
 		default:
 			all = append(all, health.Pass(one.code, ""))
 		}
-		if one.code == health.PodsPinned {
-			all[len(all)-1].Restores = s.catalog.restores()
+		if one.code == healthcode.PodsPinned {
+			all[len(all)-1] = all[len(all)-1].With(healthcode.Restores, s.catalog.restores())
 		}
 	}
 	return all

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/appstatus"
 	"kineshim/workloads/rules"
 )
 
@@ -25,7 +26,7 @@ func (s standpoint) pinned(c health.Condition, down string) health.Condition {
 	steps := s.restoreSteps(down, stranded)
 	for _, a := range s.survey.applications {
 		if a.OptedIn && slices.Contains(s.outage.Pinned, a.Workload) {
-			c = c.AskingForRecovery(a.Ref())
+			c = appstatus.AskingForRecovery(c, a.Ref())
 		}
 	}
 

@@ -12,6 +12,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/appstatus"
+	"kineshim/internal/health/healthcode"
 	pb "kineshim/proto"
 	"kineshim/workloads/rules"
 )
@@ -67,10 +69,10 @@ func TestPinned_AdviceLastsUntilTheRestore(t *testing.T) {
 		simulate(t, func(w *world) {
 			advises := func(when string, want ...string) {
 				w.run(2 * idleEvery)
-				c := w.node1.condition(health.PodsPinned, "")
+				c := w.node1.condition(healthcode.PodsPinned, "")
 				requireCommands(w.t, when, c.Remedy, want...)
 				w.require("the age "+when, slices.Contains(c.Details, "default/printer: volume spool (backed up 3 h ago)"))
-				w.require("nothing is pending "+when, !w.node1.reports(health.PodsPending))
+				w.require("nothing is pending "+when, !w.node1.reports(healthcode.PodsPending))
 			}
 			w.switchDown = true
 			w.backUpPrinter()
@@ -86,7 +88,7 @@ func TestPinned_AdviceLastsUntilTheRestore(t *testing.T) {
 
 			w.node1.kill()
 			advises("after a restart", offCommand, restoreCommand)
-			w.require("waiting won't help", w.node1.condition(health.PodsPinned, "").NeedsAction())
+			w.require("waiting won't help", w.node1.condition(healthcode.PodsPinned, "").NeedsAction())
 
 			w.node2.provenOff = true
 			err := w.node1.call(func(ctx context.Context, s Server) error {
@@ -101,14 +103,14 @@ func TestPinned_AdviceLastsUntilTheRestore(t *testing.T) {
 			advises("after an interrupted restore", restoreCommand)
 
 			w.podsCrash = true
-			w.catalog.Store(&Catalog{"spool": {Restore: health.Restore{Claim: "default/spool", At: time.Now()}}})
+			w.catalog.Store(&Catalog{"spool": {Restore: healthcode.Restore{Claim: "default/spool", At: time.Now()}}})
 			w.bindPrinter("node1")
-			w.await("the advice ends", 2*idleEvery, func() bool { return !w.node1.reports(health.PodsPinned) })
-			w.require("the restore is reported", len(w.node1.condition(health.PodsPinned, "").Restores) == 1)
-			w.require("the pod gets time", w.node1.condition(health.PodsPending, "").Status == health.Unknown)
+			w.await("the advice ends", 2*idleEvery, func() bool { return !w.node1.reports(healthcode.PodsPinned) })
+			w.require("the restore is reported", len(w.node1.condition(healthcode.PodsPinned, "").Get(healthcode.Restores)) == 1)
+			w.require("the pod gets time", w.node1.condition(healthcode.PodsPending, "").Status == health.Unknown)
 
 			w.run(restoredStartsWithin + idleEvery)
-			w.require("a pod that doesn't start is reported", w.node1.reports(health.PodsPending))
+			w.require("a pod that doesn't start is reported", w.node1.reports(healthcode.PodsPending))
 		})
 	}
 }
@@ -136,7 +138,7 @@ func TestPinned_MaintenanceAdvisesAMoveThatIsQuiet(t *testing.T) {
 
 		w.afterTick = func() {
 			for _, m := range w.machines() {
-				down, _ := m.conditions().Where(health.Condition.Fails).DownApplications()
+				down, _ := appstatus.DownApplications(m.conditions().Where(health.Condition.Fails))
 				w.require("no application is reported down", len(down) == 0)
 			}
 		}
@@ -191,7 +193,7 @@ func TestVolumeMove_IsAnOutageOnlyIfItFails(t *testing.T) {
 					w.t.Helper()
 					w.catalog.Store(&Catalog{"spool": {Move: m}})
 					w.run(2 * surveyEvery)
-					c := w.node1.condition(health.PodsPending, "")
+					c := w.node1.condition(healthcode.PodsPending, "")
 					requireCommands(w.t, c.Summary, c.Remedy, want...)
 					w.require("it is down only with advice", c.Fails() == (len(want) > 0))
 				}
@@ -213,14 +215,14 @@ func TestVolumeMove_IsAnOutageOnlyIfItFails(t *testing.T) {
 
 		m.Dead = false
 		advises()
-		w.require("the outage hasn't ended", w.node1.condition(health.PodsPending, "").Status == health.Unknown)
+		w.require("the outage hasn't ended", w.node1.condition(healthcode.PodsPending, "").Status == health.Unknown)
 	})
 
 	run("the target is lost", func(w *world, _ *VolumeMove, advises func(...string)) {
 		w.node2.powerOff()
 		advises(goBack)
 		advises(goBack)
-		w.require("no restore is advised", !w.node1.reports(health.PodsPinned))
+		w.require("no restore is advised", !w.node1.reports(healthcode.PodsPinned))
 	})
 
 	run("the files are lost", func(w *world, m *VolumeMove, advises func(...string)) {
@@ -228,7 +230,7 @@ func TestVolumeMove_IsAnOutageOnlyIfItFails(t *testing.T) {
 		w.node2.powerOff()
 		w.run(time.Minute)
 		advises()
-		w.require("it is pinned", w.node1.reports(health.PodsPinned))
+		w.require("it is pinned", w.node1.reports(healthcode.PodsPinned))
 	})
 
 	run("the pod doesn't start", func(w *world, m *VolumeMove, advises func(...string)) {
@@ -262,9 +264,9 @@ func TestPinned_OptInIsMentionedWithoutAForecast(t *testing.T) {
 
 			w.node2.powerOff()
 			w.run(2 * idleEvery)
-			c := w.node1.process.report.Get(health.PodsPinned, "")
+			c := w.node1.process.report.Get(healthcode.PodsPinned, "")
 			w.require("the details for "+value, c.Fails() && mentions(c.Details) == want)
-			w.require("no recovery is promised", !c.Waiting && len(c.Recoveries) == 0)
+			w.require("no recovery is promised", !c.Waiting && len(c.Get(healthcode.Recoveries)) == 0)
 		})
 	}
 }

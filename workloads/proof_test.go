@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // fenceWithoutDeleting ends with proof that node2 is off, while db is still assigned to it.
@@ -86,7 +87,7 @@ func TestManager_SparesAnnouncedShutdownUntilOverdue(t *testing.T) {
 		w.node2.unplugged = true
 		w.run(holdOff - tickEvery)
 		w.require("node2 stays on", !w.node2.off)
-		w.require("the advice is to wait", w.node1.condition(health.PodsWaiting, "").Waiting)
+		w.require("the advice is to wait", w.node1.condition(healthcode.PodsWaiting, "").Waiting)
 		w.awaitRescue(w.node1, 30*time.Second)
 		w.awaitRecovery()
 	})
@@ -99,16 +100,16 @@ func TestManager_AdvisesUnpluggingOnlyWhenOverdue(t *testing.T) {
 		w.require("the drain times out", w.node2.prepareShutdown() != nil)
 		w.node2.powerOff()
 		began := time.Now()
-		w.await("the advice", 2*holdOff, func() bool { return w.node1.advises(health.PodsWaiting, "", "unplug") })
+		w.await("the advice", 2*holdOff, func() bool { return w.node1.advises(healthcode.PodsWaiting, "", "unplug") })
 		w.require("it is overdue", time.Since(began) >= holdOff)
 		w.run(time.Minute)
-		w.require("a failed cut isn't reported as done", !w.node1.condition(health.ServerSwitchedOff, "node2").Fails())
+		w.require("a failed cut isn't reported as done", !w.node1.condition(healthcode.ServerSwitchedOff, "node2").Fails())
 	})
 }
 
 func TestManager_ReportsSwitchedOffUntilHeard(t *testing.T) {
 	simulate(t, func(w *world) {
-		power := func() health.Condition { return w.node1.condition(health.ServerSwitchedOff, "node2") }
+		power := func() health.Condition { return w.node1.condition(healthcode.ServerSwitchedOff, "node2") }
 		w.node2.unplugged = true
 		w.awaitRescue(w.node1, 2*moveAfter)
 		w.node1.kill()
@@ -149,8 +150,8 @@ func TestManager_DoubtsPodsUntilSilentPeersMachineAnswers(t *testing.T) {
 	simulate(t, func(w *world) {
 		w.node2.kineshimStopped = true
 		w.node2.kill()
-		w.require("they are unknown at once", w.node1.condition(health.PodsWaiting, "").Status == health.Unknown)
+		w.require("they are unknown at once", w.node1.condition(healthcode.PodsWaiting, "").Status == health.Unknown)
 		w.run(tickEvery)
-		w.require("they are fine", w.node1.condition(health.PodsWaiting, "").Status == health.OK)
+		w.require("they are fine", w.node1.condition(healthcode.PodsWaiting, "").Status == health.OK)
 	})
 }

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/testkit/testenv"
 	"kineshim/workloads/rules"
 )
@@ -116,5 +116,5 @@ func requireLiveness(w *world) {
 	victim := w.machine(w.pod("db-0").Spec.NodeName)
 	victim.unplugged = true
 	w.awaitRescue(victim.other(), 2*moveAfter)
-	w.require("the cut is reported", victim.other().advises(health.ServerSwitchedOff, victim.name, "node on"))
+	w.require("the cut is reported", victim.other().advises(healthcode.ServerSwitchedOff, victim.name, "node on"))
 }

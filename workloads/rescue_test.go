@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/workloads/rules"
 )
 
@@ -83,14 +83,14 @@ func TestManager_ExclusivePodWaitsForOperator(t *testing.T) {
 				w.run(90 * time.Second)
 				w.require("only web has moved", w.node1.runs(web) == 2 && w.node1.runs(db) == 0)
 				w.require("the attempts are limited", w.node2.offCommands == c.offCommands)
-				w.require("the outage is reported", w.node1.reports(health.PodsWaiting))
+				w.require("the outage is reported", w.node1.reports(healthcode.PodsWaiting))
 
 				w.node2.powerOff()
 				w.require("silence is no proof", !w.node1.reportsOtherOff())
 				w.require("node off succeeds", w.node1.confirmOtherOff() == nil)
 				w.require("the proof is reported", w.node1.reportsOtherOff())
 				w.awaitRescue(w.node1, 3*time.Second)
-				w.await("the report ends", idleEvery, func() bool { return !w.node1.reports(health.PodsWaiting) })
+				w.await("the report ends", idleEvery, func() bool { return !w.node1.reports(healthcode.PodsWaiting) })
 			})
 		})
 	}

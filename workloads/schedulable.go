@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/workloads/rules"
 )
 
@@ -19,7 +20,7 @@ func (m *Manager) taintsMatter(c *rules.Cluster) bool {
 func (m *Manager) schedulable(c *rules.Cluster) health.Condition {
 	self := m.cfg.Self
 	fail := func(why string) health.Condition {
-		return health.Fail(health.NodeUnschedulable, self, "%s can't take pods: %s.", self, why)
+		return health.Fail(healthcode.NodeUnschedulable, self, nil).Say("%s can't take pods: %s.", self, why)
 	}
 	returning := func(why string) health.Condition {
 		return fail(why).Wait(awaitK3s(self), checkK3s(self), why)
@@ -31,7 +32,7 @@ func (m *Manager) schedulable(c *rules.Cluster) health.Condition {
 	case rules.Ready(n) && rules.FromEarlierBoot(n, m.cfg.BootID):
 		return returning("its kubelet hasn't reported since the boot")
 	case !rules.Ready(n), n.Annotations[rules.CordonedAnnotation] == rules.ForMaintenance: // other checks fail
-		return health.Unsure(health.NodeUnschedulable, self, "Its Node is not Ready, or in maintenance.")
+		return health.Unsure(healthcode.NodeUnschedulable, self, nil).Say("Its Node is not Ready, or in maintenance.")
 	case n.Annotations[rules.CordonedAnnotation] == rules.ForShutdown:
 		return returning("it is cordoned for a shutdown")
 	case rules.Returned(n):
@@ -43,7 +44,7 @@ func (m *Manager) schedulable(c *rules.Cluster) health.Condition {
 			return fail("its taints keep away " + named(workloads)).Do(removeTaints(n.Name, taints)...)
 		}
 	}
-	return health.Pass(health.NodeUnschedulable, self)
+	return health.Pass(healthcode.NodeUnschedulable, self)
 }
 
 func removeTaints(node string, taints []string) (steps []string) {

@@ -7,6 +7,7 @@ import (
 	core "k8s.io/api/core/v1"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/workloads/rules"
 )
 
@@ -58,7 +59,7 @@ func TestManager_Schedulable(t *testing.T) {
 
 func TestManager_DistrustsReadyFromEarlierBoot(t *testing.T) {
 	simulate(t, func(w *world) {
-		passes := func(m *machine) bool { return m.condition(health.NodeUnschedulable, "node2").Status == health.OK }
+		passes := func(m *machine) bool { return m.condition(healthcode.NodeUnschedulable, "node2").Status == health.OK }
 		w.paused = true // so that the Node isn't marked as lost
 		w.node2.kubeletDown = true
 		w.node2.powerOff()

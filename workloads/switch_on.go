@@ -8,6 +8,7 @@ import (
 	core "k8s.io/api/core/v1"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/timers"
 	pb "kineshim/proto"
 	"kineshim/workloads/fence"
@@ -85,14 +86,14 @@ func (m *Manager) notePowerIsBack(ctx context.Context, a *api, c *rules.Cluster)
 // power returns whether the other server was left without power.
 func (s standpoint) power() health.Condition {
 	if !s.switchedOff || !s.PeerHeard.IsZero() {
-		return health.Pass(health.ServerSwitchedOff, s.other)
+		return health.Pass(healthcode.ServerSwitchedOff, s.other)
 	}
 	if s.incident.switchedOn {
-		return health.Fail(health.ServerSwitchedOff, s.other, "%s was switched on again, and isn't back yet.", s.other).
+		return health.Fail(healthcode.ServerSwitchedOff, s.other, nil).Say("%s was switched on again, and isn't back yet.", s.other).
 			Wait("wait until "+s.other+" has booted", "check the network cable of "+s.other+
 				", and that its BIOS starts it when the power returns", "booting")
 	}
-	return health.Fail(health.ServerSwitchedOff, s.other,
+	return health.Fail(healthcode.ServerSwitchedOff, s.other, nil).Say(
 		"kineshim has switched %s off, and it stays off until you switch it on.", s.other).
 		Do(fmt.Sprintf("on %s: sudo shimctl node on %s", s.self, s.other))
 }

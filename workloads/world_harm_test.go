@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/workloads/rules"
 )
 
@@ -132,8 +133,8 @@ func (j *harmJudge) checkConditions(m *machine) {
 		since[c.Key()] = cmp.Or(j.failingSince[m][c.Key()], time.Now())
 		c.Age = time.Since(since[c.Key()])
 
-		isTrue := c.Code == health.KubernetesUnreachable && requestFailed || len(c.Applications) > 0 && wereApart
-		if !isTrue || c.IsDue() {
+		isTrue := c.Code == healthcode.KubernetesUnreachable && requestFailed || len(c.Applications) > 0 && wereApart
+		if !isTrue || healthcode.IsDue(c) {
 			j.w.t.Fatalf("at %v, %s asks for action: %s %q", time.Since(j.w.began), m.name, c.Code, c.Lines())
 		}
 	}

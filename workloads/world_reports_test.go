@@ -5,14 +5,17 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/appstatus"
+	"kineshim/internal/health/healthcode"
+	"kineshim/status/collector"
 	"kineshim/workloads/rules"
 )
 
 // shown is what a process tells its users.
 type shown struct {
-	collector health.Collector
+	collector collector.Collector
 	report    health.Report
-	rows      health.Applications
+	rows      appstatus.Applications
 }
 
 // watchReports makes the servers exchange health reports after each tick, and checks their rows.
@@ -34,13 +37,13 @@ func (p *process) collect() {
 		if ok {
 			return health.Pass(code, subject)
 		}
-		return health.Fail(code, subject, "")
+		return health.Fail(code, subject, nil)
 	}
 	own := append(p.conditions(), passIf(p.hasDatastore(), health.DatastoreUnavailable, ""),
-		passIf(p.hearsPeer(), health.MemberUnreachable, other.name),
+		passIf(p.hearsPeer(), healthcode.MemberUnreachable, other.name),
 		passIf(p.armed() && !p.w.paused, health.FailoverNotArmed, ""),
-		passIf(!p.w.switchDown, health.PowerSwitchTrouble, p.name))
-	peer := health.Member{Name: other.name, Server: true}
+		passIf(!p.w.switchDown, healthcode.PowerSwitchTrouble, p.name))
+	peer := collector.Member{Name: other.name, Server: true}
 	if p.hearsPeer() && other.process.report != nil {
 		peer.Answered = true
 		peer.Report = slices.Clone(other.process.report)
@@ -51,33 +54,33 @@ func (p *process) collect() {
 		}
 	}
 	p.collector.Self = p.name
-	p.report = p.collector.Collect(time.Now(), own, []health.Member{{Name: p.name, Server: true}, peer})
+	p.report = p.collector.Collect(time.Now(), own, []collector.Member{{Name: p.name, Server: true}, peer})
 	p.w.mu.Unlock()
 	defer p.w.mu.Lock()
 	p.rows = p.manager.Applications().Under(p.report)
 }
 
-func (m *machine) row(a *app) health.Application {
+func (m *machine) row(a *app) appstatus.Application {
 	for _, row := range m.process.rows.Rows {
 		if row.Name == "default/"+a.name {
 			return row
 		}
 	}
-	return health.Application{}
+	return appstatus.Application{}
 }
 
 // checkRows checks invariant 7. A pod that has moved between working servers may be shown in its old place.
 func (p *process) checkRows() {
-	down, _ := p.report.Where(health.Condition.Fails).DownApplications()
+	down, _ := appstatus.DownApplications(p.report.Where(health.Condition.Fails))
 	for _, a := range allApps {
 		row := p.row(a)
-		if (row.State == health.AppDown) != slices.Contains(down, "default/"+a.name) {
+		if (row.State == appstatus.AppDown) != slices.Contains(down, "default/"+a.name) {
 			p.w.violate(7, "%s shows %+v, but its conditions name %v", p.name, row, down)
 		}
 		for _, name := range row.On {
 			m := p.w.machine(name)
 			dead := !m.online() || rules.FromEarlierBoot(m.node, m.bootedAt.Format("150405"))
-			if row.State == health.AppUp && dead {
+			if row.State == appstatus.AppUp && dead {
 				p.w.violate(7, "%s shows %+v, but %s runs nothing", p.name, row, name)
 			}
 		}
@@ -88,6 +91,6 @@ func (p *process) checkRows() {
 func (m *machine) showsTruth() bool {
 	return !slices.ContainsFunc(allApps, func(a *app) bool {
 		on := slices.DeleteFunc([]string{"node1", "node2"}, func(name string) bool { return m.w.machine(name).runs(a) == 0 })
-		return m.row(a).State != health.AppUp || !slices.Equal(m.row(a).On, on)
+		return m.row(a).State != appstatus.AppUp || !slices.Equal(m.row(a).On, on)
 	})
 }

@@ -17,6 +17,7 @@ import (
 	"kineshim/internal/config"
 	"kineshim/internal/config/settings"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/timers"
 	pb "kineshim/proto"
 )
@@ -74,12 +75,12 @@ type Worker struct {
 func (w *Worker) Condition() health.Condition {
 	warnings := w.warnings.Load()
 	if warnings == nil {
-		return health.Unsure(health.RecoveryIncomplete, w.Node, "")
+		return health.Unsure(healthcode.RecoveryIncomplete, w.Node, nil)
 	}
 	if len(*warnings) == 0 {
-		return health.Pass(health.RecoveryIncomplete, w.Node)
+		return health.Pass(healthcode.RecoveryIncomplete, w.Node)
 	}
-	return health.Fail(health.RecoveryIncomplete, w.Node, "The recovery from the backup is incomplete.").
+	return health.Fail(healthcode.RecoveryIncomplete, w.Node, nil).Say("The recovery from the backup is incomplete.").
 		Because(*warnings...).Do("follow the warning about the recovery")
 }
 

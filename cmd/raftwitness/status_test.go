@@ -12,7 +12,8 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/health"
-	"kineshim/internal/health/healthtest"
+	"kineshim/internal/health/healthcode"
+	"kineshim/status/healthtest"
 	"kineshim/status/overview"
 	"kineshim/status/statuspage"
 )
@@ -79,7 +80,7 @@ func TestStatus_CheckFailsForEachProblem(t *testing.T) {
 	if _, err := status(t.Context(), cfg, "", true, &bytes.Buffer{}); err == nil {
 		t.Error("a witness without a cluster passes")
 	}
-	for _, check := range health.Checks {
+	for _, check := range healthcode.Checks {
 		var c statuspage.Cluster
 		c.Show(healthtest.Report(check), overview.Facts{})
 		view.Clusters = []statuspage.Cluster{c}

@@ -17,21 +17,23 @@ import (
 	. "kineshim/cmd/shimctl/internal/clitest"
 	"kineshim/internal/config"
 	"kineshim/internal/health"
-	"kineshim/internal/health/healthtest"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/record"
 	"kineshim/status/alarm"
 	"kineshim/status/checks"
+	"kineshim/status/healthtest"
 	"kineshim/status/monitor"
 	"kineshim/status/monitor/nodemetrics"
 	"kineshim/status/overview"
 	"kineshim/status/statuspage"
+	"kineshim/status/words"
 	"kineshim/testkit/testenv"
 )
 
 // Each code reaches each place where an operator may look. doctor's package has its part of this.
 func TestConditions_EveryCodeOnEverySurface(t *testing.T) {
 	testenv.Slow(t, "runs shimctl and a notifier for each check")
-	for _, check := range health.Checks {
+	for _, check := range healthcode.Checks {
 		t.Run(string(check.Code), func(t *testing.T) {
 			report, code, problem := healthtest.Report(check), string(check.Code), check.Impact != health.Notice
 			st := Current()
@@ -60,11 +62,11 @@ func TestConditions_EveryCodeOnEverySurface(t *testing.T) {
 					"1ns").Stderr,
 					[]string{"timeout", healthtest.Detail}}
 				lenient := shimctl.Invoke(t, node, "", "wait", "--ignore-restart-needed", "--for", "healthy", "--timeout", "1ns")
-				ignored := []health.Code{health.RestartNeeded, health.WindowMissed, health.PartLeftOut}
+				ignored := []health.Code{healthcode.RestartNeeded, healthcode.WindowMissed, healthcode.PartLeftOut}
 				if (lenient.Code == 0) != slices.Contains(ignored, check.Code) {
 					t.Errorf("wait --ignore-restart-needed exits with %d", lenient.Code)
 				}
-				surfaces["the headline, as for systemd"] = surface{report.Headline(), []string{healthtest.Summary}}
+				surfaces["the headline, as for systemd"] = surface{words.Headline(report), []string{healthtest.Summary}}
 			}
 			if check.Alarm != "" {
 				surfaces["the alarm"] = surface{sentAlarms(t, report), append(all, "Action is required", check.Alarm+" wrong")}
@@ -87,18 +89,18 @@ func TestConditions_WindowDefersOnlyWhatItCures(t *testing.T) {
 		window   health.Status
 		deferred bool
 	}{
-		{health.RestartNeeded, health.OK, true},
-		{health.RestartNeeded, health.Unknown, false},
-		{health.RestartNeeded, health.Failing, false},
-		{health.RenewalDue, health.OK, true},
-		{health.K3sCertificateExpired, health.OK, false},
-		{health.PackageMissing, health.OK, false},
+		{healthcode.RestartNeeded, health.OK, true},
+		{healthcode.RestartNeeded, health.Unknown, false},
+		{healthcode.RestartNeeded, health.Failing, false},
+		{healthcode.RenewalDue, health.OK, true},
+		{healthcode.K3sCertificateExpired, health.OK, false},
+		{healthcode.PackageMissing, health.OK, false},
 	} {
-		report := healthtest.Report(*c.failing.Check())
+		report := healthtest.Report(*healthcode.Lookup(c.failing))
 		for i := range report {
-			if report[i].Code == health.WindowMissed {
+			if report[i].Code == healthcode.WindowMissed {
 				report[i].Status = c.window
-				report[i].Defers = []string{string(health.RestartNeeded), string(health.RenewalDue)}
+				report[i] = report[i].With(healthcode.Defers, []string{string(healthcode.RestartNeeded), string(healthcode.RenewalDue)})
 			}
 		}
 
@@ -165,11 +167,11 @@ func TestWait_IgnoresOnlyThisServersMaintenance(t *testing.T) {
 			server = "other"
 		}
 
-		report := healthtest.Report(*health.MaintenanceOn.Check()).Where(func(c health.Condition) bool {
-			return c.Code != health.MaintenanceOn && c.Code != health.NodeUnschedulable
+		report := healthtest.Report(*healthcode.Lookup(healthcode.MaintenanceOn)).Where(func(c health.Condition) bool {
+			return c.Code != healthcode.MaintenanceOn && c.Code != healthcode.NodeUnschedulable
 		})
-		checks.Publish(st, append(report, health.Fail(health.MaintenanceOn, server, "It is in maintenance."),
-			health.Unsure(health.NodeUnschedulable, server, "It is in maintenance.")))
+		checks.Publish(st, append(report, health.Fail(healthcode.MaintenanceOn, server, nil).Say("It is in maintenance."),
+			health.Unsure(healthcode.NodeUnschedulable, server, nil).Say("It is in maintenance.")))
 
 		node := []string{Serve(t, &FakeNode{OnStatus: Always(st)})}
 		got := shimctl.Invoke(t, node, "", "wait", "--for", "healthy", "--ignore-maintenance", "--timeout", "1ns")

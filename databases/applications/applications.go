@@ -18,6 +18,7 @@ import (
 	"kineshim/failover/gate"
 	"kineshim/internal/config"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/pki/tlsfiles"
 	"kineshim/internal/process/lifecycle"
 	"kineshim/internal/timers"
@@ -171,10 +172,10 @@ func (s *Server) Start(g *lifecycle.Group) (stop func() error, err error) {
 // Condition returns the result of the check BulkWrite on the primary. s may be nil.
 func (s *Server) Condition() health.Condition {
 	if s == nil || s.pacer == nil {
-		return health.Pass(health.BulkWrite, "")
+		return health.Pass(healthcode.BulkWrite, "")
 	}
 	if !s.Gate.Admits() {
-		return health.Unsure(health.BulkWrite, "", "")
+		return health.Unsure(healthcode.BulkWrite, "", nil)
 	}
 	return s.pacer.condition()
 }

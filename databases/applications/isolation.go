@@ -8,6 +8,7 @@ import (
 
 	"kineshim/internal/disk"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/timers"
 	"kineshim/postgres/pgproxy"
 	"kineshim/postgres/postmaster"
@@ -80,7 +81,7 @@ func (s *Server) attributeKills(ctx context.Context, relay *pgproxy.Relay) {
 func (s *Server) MemoryCondition(self string, process *postmaster.Supervisor) health.Condition {
 	kill := process.LastMemoryKill()
 	if kill == nil || time.Since(kill.At) > reportKillFor {
-		return health.Pass(health.OutOfMemory, self)
+		return health.Pass(healthcode.OutOfMemory, self)
 	}
 	victim := "a PostgreSQL process"
 	if s != nil {
@@ -88,7 +89,7 @@ func (s *Server) MemoryCondition(self string, process *postmaster.Supervisor) he
 			victim = "a query in database " + query.database
 		}
 	}
-	c := health.Fail(health.OutOfMemory, self, "%s ran out of memory, and the kernel killed %s.", self, victim).
+	c := health.Fail(healthcode.OutOfMemory, self, nil).Say("%s ran out of memory, and the kernel killed %s.", self, victim).
 		Do(fmt.Sprintf("add memory, or fix the query. To see it, on %s: sudo grep -A1 'PID %d' %s",
 			self, kill.PID, process.LogPath()))
 	c.At = kill.At
@@ -102,7 +103,7 @@ func (s *Server) SpaceCondition(self string) health.Condition {
 			return *c
 		}
 	}
-	return health.Pass(health.DatabasesReadOnly, self)
+	return health.Pass(healthcode.DatabasesReadOnly, self)
 }
 
 // CheckSpace returns an error while a disk is too full for applications' writes. s may be nil.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 const (
@@ -67,7 +68,7 @@ func (o *offenders) add(database string, sessions []int, what offense, now time.
 		next.refusal = min(max(firstRefusal, 2*last.refusal), maxRefusal)
 	}
 	if what != last.offense {
-		o.record(health.DatabaseDisconnected, fmt.Sprintf("kineshim disconnected database %s: it %s", database, what.deed))
+		o.record(healthcode.DatabaseDisconnected, fmt.Sprintf("kineshim disconnected database %s: it %s", database, what.deed))
 	}
 
 	if o.byDatabase == nil {
@@ -82,10 +83,10 @@ func (o *offenders) conditions(self string, now time.Time) []health.Condition {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
-	disconnected := o.describe(health.DatabaseDisconnected, self, "was disconnected", func(last offender) bool {
+	disconnected := o.describe(healthcode.DatabaseDisconnected, self, "was disconnected", func(last offender) bool {
 		return now.Sub(last.at) < reportOffenseFor
 	})
-	refused := o.describe(health.DatabaseRefused, self, "is refused after each repeat", func(last offender) bool {
+	refused := o.describe(healthcode.DatabaseRefused, self, "is refused after each repeat", func(last offender) bool {
 		return last.refusal > 0 && now.Sub(last.at) < last.refusal+reportRefusalFor
 	})
 	return []health.Condition{disconnected, refused}
@@ -93,7 +94,7 @@ func (o *offenders) conditions(self string, now time.Time) []health.Condition {
 
 // describe returns a condition that fails if any offender matches. The caller holds mu.
 func (o *offenders) describe(code health.Code, self, consequence string, matches func(offender) bool) health.Condition {
-	c := health.Fail(code, self, "")
+	c := health.Fail(code, self, nil)
 	var sentences []string
 	for _, database := range slices.Sorted(maps.Keys(o.byDatabase)) {
 		last := o.byDatabase[database]

@@ -8,6 +8,7 @@ import (
 
 	"kineshim/internal/bytesize"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/timers"
 	"kineshim/postgres/replication"
 )
@@ -106,9 +107,9 @@ func (p *pacer) condition() health.Condition {
 	defer p.mu.Unlock()
 	w := p.last.Writer
 	if p.largeSince.IsZero() || time.Since(p.largeSince) < lagsAfter || w == nil {
-		return health.Pass(health.BulkWrite, "")
+		return health.Pass(healthcode.BulkWrite, "")
 	}
-	return health.Fail(health.BulkWrite, "", "An application writes faster than the standby can store.").
+	return health.Fail(healthcode.BulkWrite, "", nil).Say("An application writes faster than the standby can store.").
 		Because(fmt.Sprintf("the standby lacks %s of WAL, while session %d runs %s in database %s",
 			bytesize.Format(p.last.Bytes), w.PID, w.Command, w.Database)).
 		Do("let that statement finish. In the future, split it into batches of a few megabytes")

@@ -13,6 +13,7 @@ import (
 
 	"kineshim/internal/damage"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/timers"
 	"kineshim/postgres"
 	"kineshim/postgres/pgserver"
@@ -52,7 +53,7 @@ func (p *Packages) Condition() health.Condition {
 	if c := p.last.Load(); c != nil {
 		return *c
 	}
-	return health.Unsure(health.PackageMissing, p.Node, "")
+	return health.Unsure(healthcode.PackageMissing, p.Node, nil)
 }
 
 // Run checks until ctx is canceled.
@@ -65,10 +66,10 @@ func (p *Packages) Run(ctx context.Context) {
 
 // check updates the results, and what is known about each database.
 func (p *Packages) check(ctx context.Context, known map[string]contents) {
-	c := health.Fail(health.PackageMissing, p.Node, "%s lacks a locale or an extension that a database needs.", p.Node).
+	c := health.Fail(healthcode.PackageMissing, p.Node, nil).Say("%s lacks a locale or an extension that a database needs.", p.Node).
 		Do("on " + p.Node + ", install what is missing. Until then, that database fails while it is the primary")
 	if program := p.searchReplaced().uninstalled; program != "" {
-		c = health.Fail(health.PackageMissing, p.Node, "PostgreSQL on %s is running, but no longer installed.", p.Node).
+		c = health.Fail(healthcode.PackageMissing, p.Node, nil).Say("PostgreSQL on %s is running, but no longer installed.", p.Node).
 			Because(p.Node + ": " + program + " is missing").
 			Do("on " + p.Node + ", install that version of PostgreSQL again before any restart")
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/postgres/postmaster"
 )
 
@@ -49,7 +50,7 @@ func (p *Packages) searchReplaced() *replacedFiles {
 func (p *Packages) RestartCondition() health.Condition {
 	replaced := p.replaced.Load()
 	if replaced == nil {
-		return health.Unsure(health.RestartNeeded, p.Node, "")
+		return health.Unsure(healthcode.RestartNeeded, p.Node, nil)
 	}
 
 	reasons := p.Postgres.Conf.RestartReasons()
@@ -64,9 +65,9 @@ func (p *Packages) RestartCondition() health.Condition {
 
 	switch {
 	case replaced.uninstalled != "": // PackageMissing has the remedy
-		return health.Unsure(health.RestartNeeded, p.Node, "PostgreSQL is no longer installed.")
+		return health.Unsure(healthcode.RestartNeeded, p.Node, nil).Say("PostgreSQL is no longer installed.")
 	case len(reasons) > 0, replaced.err == nil, cannotSearch:
-		return health.Restart(p.Node, reasons)
+		return healthcode.Restart(p.Node, reasons)
 	}
-	return health.Unsure(health.RestartNeeded, p.Node, "The search for replaced files failed: "+replaced.err.Error())
+	return health.Unsure(healthcode.RestartNeeded, p.Node, nil).Say("%s", "The search for replaced files failed: "+replaced.err.Error())
 }

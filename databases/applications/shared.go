@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"kineshim/internal/disk"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/netio/pgwire"
 	"kineshim/internal/process/loglimit"
 	"kineshim/internal/timers"
@@ -115,7 +115,7 @@ func (g *sharedGuard) noteOutcome(err error) {
 	if g.blindChecks == maxBlindChecks {
 		const why = "PostgreSQL was out of shared memory, and couldn't show who held the locks"
 		g.relay.CloseAll(why)
-		g.offenders.record(health.DatabaseDisconnected, "kineshim disconnected all databases: "+why)
+		g.offenders.record(healthcode.DatabaseDisconnected, "kineshim disconnected all databases: "+why)
 		g.blindChecks = 0
 	}
 }

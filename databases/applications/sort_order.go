@@ -3,6 +3,7 @@ package applications
 import (
 	"kineshim/databases/sortorder"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // newSortOrder may be called before the relay exists, but its result must not run until then.
@@ -26,7 +27,7 @@ func (s *Server) newSortOrder() *sortorder.Keeper {
 // CollationCondition returns the result of the check CollationChanged. s may be nil.
 func (s *Server) CollationCondition(self string) health.Condition {
 	if s == nil || s.sortOrder == nil {
-		return health.Pass(health.CollationChanged, self)
+		return health.Pass(healthcode.CollationChanged, self)
 	}
 	return s.sortOrder.Condition()
 }

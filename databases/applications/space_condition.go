@@ -9,6 +9,7 @@ import (
 	"kineshim/internal/bytesize"
 	"kineshim/internal/disk"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/postgres/admin"
 )
 
@@ -21,7 +22,7 @@ const (
 
 // describe gives sizes and blames no database, because something else may have filled the disk.
 func (g *spaceGuard) describe(ctx context.Context, short []string, all []admin.DatabaseUsage) health.Condition {
-	c := health.Fail(health.DatabasesReadOnly, g.self, "Applications' databases are read-only: disk space is low.").
+	c := health.Fail(healthcode.DatabasesReadOnly, g.self, nil).Say("Applications' databases are read-only: disk space is low.").
 		Because(short...)
 
 	var databaseBytes, missingBytes int64

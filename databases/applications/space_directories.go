@@ -6,7 +6,7 @@ import (
 	"os"
 	"slices"
 
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/postgres/admin"
 	"kineshim/postgres/pgshared"
 	"kineshim/postgres/postmaster"
@@ -69,7 +69,7 @@ func (g *spaceGuard) refuseFor(directory string, all []admin.DatabaseUsage) {
 		g.filled[d.Name] = directory
 		g.log.Warn("disk space is low, and a directory keeps growing: refusing an active database",
 			"database", d.Name, "directory", directory)
-		g.record(health.DatabaseDisconnected, fmt.Sprintf(
+		g.record(healthcode.DatabaseDisconnected, fmt.Sprintf(
 			"kineshim refused database %s: disk space was low, and it was active while %s kept growing", d.Name, directory))
 	}
 }

@@ -6,12 +6,13 @@ import (
 	"strings"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/postgres"
 )
 
 // extensionUpdates are those that this server has the packages for.
 type extensionUpdates struct {
-	// available has the form of health.Condition.Updates.
+	// available has the form of healthcode.Updates.
 	available []string
 	// incomplete means that a database couldn't be inspected.
 	incomplete bool
@@ -24,7 +25,7 @@ func (u *extensionUpdates) add(database string, has contents) {
 	for _, entry := range has.updates {
 		list := []string{entry}
 		accepted := postgres.ValidateExtensions(list) == nil && checkSupported(list) == nil
-		if accepted && len(u.available) < health.MaxUpdates {
+		if accepted && len(u.available) < health.MaxItems {
 			u.available = append(u.available, database+"/"+entry)
 		}
 	}
@@ -34,11 +35,11 @@ func (u *extensionUpdates) add(database string, has contents) {
 func (p *Packages) UpdateCondition(otherServer health.Report) health.Condition {
 	own := p.updates.Load()
 	if own == nil {
-		return health.Unsure(health.ExtensionOutdated, "", "")
+		return health.Unsure(healthcode.ExtensionOutdated, "", nil)
 	}
 
-	c := own.compare(otherServer.Get(health.ExtensionOutdated, ""))
-	c.Updates = own.available
+	c := own.compare(otherServer.Get(healthcode.ExtensionOutdated, ""))
+	c = c.With(healthcode.Updates, own.available)
 	return c
 }
 
@@ -47,19 +48,19 @@ func (p *Packages) UpdateCondition(otherServer health.Report) health.Condition {
 func (u *extensionUpdates) compare(other health.Condition) health.Condition {
 	shared := map[string][]string{}
 	for _, update := range u.available {
-		if slices.Contains(other.Updates, update) {
+		if slices.Contains(other.Get(healthcode.Updates), update) {
 			database, entry, _ := strings.Cut(update, "/")
 			shared[database] = append(shared[database], entry)
 		}
 	}
 
-	otherHasReported := other.Status == health.OK || len(other.Updates) > 0
+	otherHasReported := other.Status == health.OK || len(other.Get(healthcode.Updates)) > 0
 	awaitsOther := len(u.available) > 0 && !otherHasReported
 	if len(shared) == 0 && (u.incomplete || awaitsOther) {
-		return health.Unsure(health.ExtensionOutdated, "", "")
+		return health.Unsure(healthcode.ExtensionOutdated, "", nil)
 	}
 
-	c := health.Fail(health.ExtensionOutdated, "",
+	c := health.Fail(healthcode.ExtensionOutdated, "", nil).Say(
 		"An extension can be updated. Some applications don't start until it is.")
 	for _, database := range slices.Sorted(maps.Keys(shared)) {
 		entries := shared[database]

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
+	"kineshim/status/collector"
 	"kineshim/testkit/testenv"
 )
 
@@ -32,9 +34,9 @@ func TestUpdateCondition_NamesOnlyWhatBothServersHave(t *testing.T) {
 		p.updates.Store(new(extensionUpdates))
 		p.updates.Load().add("photos", has)
 
-		members := []health.Member{{Name: names[1-i], Server: true, Answered: true, Report: sent[1-i]}}
+		members := []collector.Member{{Name: names[1-i], Server: true, Answered: true, Report: sent[1-i]}}
 		own := []health.Condition{p.UpdateCondition(sent[1-i])}
-		c := (&health.Collector{Self: names[i]}).Collect(time.Now(), own, members).Get(health.ExtensionOutdated, "")
+		c := (&collector.Collector{Self: names[i]}).Collect(time.Now(), own, members).Get(healthcode.ExtensionOutdated, "")
 
 		var err error
 		if sent[i], err = health.Decode(health.Report{c}.Encode(names[i])); err != nil {

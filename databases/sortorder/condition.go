@@ -9,6 +9,7 @@ import (
 
 	"kineshim/internal/damage"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/postgres"
 	"kineshim/postgres/collations"
 )
@@ -19,18 +20,18 @@ func (k *Keeper) Condition() health.Condition {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 
-	c := health.Fail(health.CollationChanged, node, "Applications' indexes don't match the sort order on %s.", node)
-	otherwise := health.Pass(health.CollationChanged, node)
+	c := health.Fail(healthcode.CollationChanged, node, nil).Say("Applications' indexes don't match the sort order on %s.", node)
+	otherwise := health.Pass(healthcode.CollationChanged, node)
 	for _, name := range names {
 		switch d := k.databases[name]; {
 		case d == nil || d.searched == period{}:
-			otherwise = health.Unsure(health.CollationChanged, node, "")
+			otherwise = health.Unsure(healthcode.CollationChanged, node, nil)
 		case len(d.outdated) > 0:
 			effect, remedy := d.explain(node)
 			c = c.Because(node + ": database " + name + ": " + effect).Do(remedy)
 		case d.searchErr != nil:
 			why := fmt.Sprintf("The search for outdated indexes in database %s failed: %v", name, d.searchErr)
-			otherwise = health.Unsure(health.CollationChanged, node, why)
+			otherwise = health.Unsure(healthcode.CollationChanged, node, nil).Say("%s", why)
 		}
 	}
 

@@ -6,7 +6,7 @@ import (
 	"io/fs"
 
 	"kineshim/doctor/finding"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/k3s/k3sconfig"
 	"kineshim/k3s/k3smove"
 	"kineshim/k3s/k3ssetup"
@@ -34,7 +34,7 @@ func (s Server) CheckAddons(ctx context.Context) []finding.Finding {
 	}
 	for _, p := range problems {
 		f.Warn(p.Remedy, "%s", p.Found)
-		f.Violates(health.AddonsNotSpread)
+		f.Violates(healthcode.AddonsNotSpread)
 	}
 	if err != nil {
 		f.Unsure("systemctl status k3s, and run this again when it is ready", "can't check CoreDNS and Traefik: %v", err)

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"kineshim/doctor/finding"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/k3s/k3sconfig"
 	"kineshim/k3s/k3sdata"
 	"kineshim/k3s/k3smove"
@@ -29,7 +29,7 @@ func (s Server) CheckK3sData(ctx context.Context) []finding.Finding {
 		f.Unsure("sudo shimctl doctor", "can't compare k3s's files with the datastore: %v", err)
 	case err != nil:
 		f.Fail("fix that file", "can't read k3s's files: %v", err)
-		f.Violates(health.K3sCannotStart)
+		f.Violates(healthcode.K3sCannotStart)
 	case unfinished != "":
 		f.Fail("if it isn't running, run it again: sudo "+unfinished, "%s has not finished", unfinished)
 	case k.Agent: // see CheckK3sSettings
@@ -69,7 +69,7 @@ func (s Server) checkBootstrap(ctx context.Context, f *finding.Group, k k3sconfi
 		f.Fail("find the server token that k3s had when the data was written, and save it in a file\n"+
 			repair+" --token-file FILE",
 			"%v, so k3s can't start", err)
-		f.Violates(health.K3sCannotStart)
+		f.Violates(healthcode.K3sCannotStart)
 		return
 	case err != nil:
 		f.Unsure("run this again", "can't compare k3s's files with the datastore: %v", err)
@@ -77,9 +77,9 @@ func (s Server) checkBootstrap(ctx context.Context, f *finding.Group, k k3sconfi
 	case d.NeedsRestart() || d.UnsharedKey || d.StaleAddress:
 		f.Fail(repair, "%s", strings.Join(d.Problems(), "\n"))
 		if d.UnsharedKey {
-			f.Violates(health.SecretsKeyUnshared)
+			f.Violates(healthcode.SecretsKeyUnshared)
 		} else if d.BlocksStart() || d.StaleAddress {
-			f.Violates(health.K3sCannotStart)
+			f.Violates(healthcode.K3sCannotStart)
 		}
 	case len(d.Problems()) > 0:
 		f.Warn(repair, "%s", strings.Join(d.Problems(), "\n"))
@@ -91,7 +91,7 @@ func (s Server) checkBootstrap(ctx context.Context, f *finding.Group, k k3sconfi
 	}
 	if d.NeedsEncryption {
 		f.Fail("add secrets-encryption: true to k3s's config.yaml, and restart k3s", "%s", k3smove.MissingEncryption)
-		f.Violates(health.SecretsKeyUnshared)
+		f.Violates(healthcode.SecretsKeyUnshared)
 	}
 }
 

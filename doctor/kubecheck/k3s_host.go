@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"kineshim/doctor/finding"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/k3s/k3sconfig"
 )
 
@@ -27,7 +27,7 @@ func (s Server) CheckK3sHost() []finding.Finding {
 		f.Fail("add cgroup_memory=1 cgroup_enable=memory to the kernel's command line, and reboot\n"+
 			"on Raspberry Pi OS, that is the line in /boot/firmware/cmdline.txt",
 			"the memory cgroup is disabled, so k3s can't start")
-		f.Violates(health.K3sCannotStart)
+		f.Violates(healthcode.K3sCannotStart)
 	}
 	if flags := k.FileFlags.Differences(k.Flags()); len(flags) > 0 {
 		f.Warn("move them from k3s.service to "+k3sconfig.DefaultFile+", and run: systemctl daemon-reload",

@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"kineshim/doctor/finding"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/k3s/k3sconfig"
 	"kineshim/k3s/k3sdata"
 	"kineshim/k3s/k3ssetup"
@@ -38,7 +38,7 @@ func (s Server) CheckK3sSettings() []finding.Finding {
 	} else if stale != "" {
 		f.Fail("shimctl k3s configure && systemctl restart k3s",
 			"%s has node-ip %s, which isn't an address of this machine", k.DropIn, stale)
-		f.Violates(health.K3sCannotStart)
+		f.Violates(healthcode.K3sCannotStart)
 	}
 	s.checkAPIAddress(&f, k)
 	return f.All
@@ -83,7 +83,7 @@ func checkOptions(ctx context.Context, f *finding.Group, k k3sconfig.Server, kv 
 	case len(differences) > 0:
 		f.Fail("give both servers the same options in "+k3sconfig.DefaultFile+", and restart k3s; or, for a server "+
 			"that is gone: kubectl delete node NAME", "k3s's options differ: %s", strings.Join(differences, "\n"))
-		f.Violates(health.K3sOptionsDiffer)
+		f.Violates(healthcode.K3sOptionsDiffer)
 	case compared:
 		f.OK("k3s has the same cluster-wide options on both servers")
 	}

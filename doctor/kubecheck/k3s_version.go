@@ -2,7 +2,7 @@ package kubecheck
 
 import (
 	"kineshim/doctor/finding"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/k3s/k3sconfig"
 	"kineshim/k3s/k3sdata"
 )
@@ -25,5 +25,5 @@ func checkVersion(f *finding.Group, k k3sconfig.Server, c *k3sdata.Cluster) {
 		remedy = "upgrade k3s; see docs/set-up/k3s.md\n" + err.Error()
 	}
 	f.Warn(remedy, "k3s is %s here, and %s on the other server", own, newest)
-	f.Violates(health.K3sVersionsDiffer)
+	f.Violates(healthcode.K3sVersionsDiffer)
 }

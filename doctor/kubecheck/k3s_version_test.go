@@ -5,7 +5,7 @@ import (
 
 	"kineshim/doctor/doctortest"
 	"kineshim/doctor/finding"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/k3s/k3sconfig"
 	"kineshim/testkit/k3stest"
 )
@@ -34,8 +34,8 @@ func TestCheckOptions_WarnsOnTheOlderServer(t *testing.T) {
 		f := finding.Group{Check: DatastoreCheck}
 		checkOptions(t.Context(), &f, k, kv)
 		doctortest.Expect(t, f.All, want...)
-		if len(f.All) > 0 && f.All[0].Code != health.K3sVersionsDiffer {
-			t.Errorf("the code is %q, want %q", f.All[0].Code, health.K3sVersionsDiffer)
+		if len(f.All) > 0 && f.All[0].Code != healthcode.K3sVersionsDiffer {
+			t.Errorf("the code is %q, want %q", f.All[0].Code, healthcode.K3sVersionsDiffer)
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/pki/clientcerts"
 	"kineshim/internal/process/service"
 )
@@ -97,7 +98,7 @@ func (c *EndpointClients) connections(now time.Time) (connected, absent bool) {
 // holds mu, and has written that file.
 func (e *EndpointRenewal) observeClients(ctx context.Context, now time.Time) error {
 	c := &e.Clients
-	pass := health.Pass(health.RestartNeeded, c.Node)
+	pass := health.Pass(healthcode.RestartNeeded, c.Node)
 	trust, isPending, err := e.pendingTrust()
 	if err != nil {
 		return err
@@ -167,14 +168,14 @@ func (c *EndpointClients) restartNeeded(trust clientcerts.Trust, stale []string)
 	}
 
 	if len(stale) == 0 {
-		return health.Fail(health.RestartNeeded, c.Node, "The etcd clients of %s need a restart.", c.Node).
+		return health.Fail(healthcode.RestartNeeded, c.Node, nil).Say("The etcd clients of %s need a restart.", c.Node).
 			Because(fmt.Sprintf("the etcd clients of %s must restart %s", c.Node, purpose)).
 			Do(fmt.Sprintf("on %s, update any copies of %s, and restart the programs that use it. "+
 				"Then run there: sudo shimctl certificates confirm", c.Node, c.Dir.CA()))
 	}
 
 	unit := strings.TrimSuffix(stale[0], ".service")
-	condition := health.Fail(health.RestartNeeded, c.Node, "%s on %s needs a restart.", unit, c.Node).
+	condition := health.Fail(healthcode.RestartNeeded, c.Node, nil).Say("%s on %s needs a restart.", unit, c.Node).
 		Because(fmt.Sprintf("%s on %s must restart %s", unit, c.Node, purpose))
 	if stale[0] != clientcerts.K3sService {
 		return condition.Do(fmt.Sprintf("on %s, while the other server is running: sudo systemctl restart %s", c.Node, unit))

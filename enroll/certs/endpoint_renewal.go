@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/pki"
 	"kineshim/internal/pki/clientcerts"
 	"kineshim/internal/timers"
@@ -88,7 +89,7 @@ func (e *EndpointRenewal) step(ctx context.Context, now time.Time) (inProgress b
 	complete := e.isComplete()
 	e.mu.Unlock()
 	if complete {
-		e.condition.Store(new(health.Pass(health.RestartNeeded, e.Clients.Node)))
+		e.condition.Store(new(health.Pass(healthcode.RestartNeeded, e.Clients.Node)))
 		e.waiting.Store(nil)
 		return false
 	}
@@ -159,7 +160,7 @@ func (e *EndpointRenewal) advanceAndObserve(ctx context.Context, peer *pb.Endpoi
 	// After an error, the CA file may be outdated, and a restart would prove nothing.
 	own, err := e.advance(peer)
 	if err != nil {
-		e.condition.Store(new(health.Unsure(health.RestartNeeded, e.Clients.Node, err.Error())))
+		e.condition.Store(new(health.Unsure(healthcode.RestartNeeded, e.Clients.Node, nil).Say("%s", err.Error())))
 		return nil, err
 	}
 	return own, e.observeClients(ctx, now)
@@ -271,5 +272,5 @@ func (e *EndpointRenewal) Condition() health.Condition {
 	if c := e.condition.Load(); c != nil {
 		return *c
 	}
-	return health.Unsure(health.RestartNeeded, e.Clients.Node, "")
+	return health.Unsure(healthcode.RestartNeeded, e.Clients.Node, nil)
 }

@@ -11,7 +11,7 @@ import (
 	"kineshim/failover/decide"
 	"kineshim/failover/state"
 	"kineshim/internal/damage"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/record"
 	pb "kineshim/proto"
 )
@@ -99,7 +99,7 @@ func previewForcedPromotion(n *datanode.Node) *pb.PreviewForceResponse {
 
 // refusesOther reports whether the other server is running, and only needs an upgrade to take part.
 func refusesOther(v *datanode.View) bool {
-	return v.Raft.Exclusions[v.Other] == health.TooOld && !v.In.Peer.Refused
+	return v.Raft.Exclusions[v.Other] == healthcode.TooOld && !v.In.Peer.Refused
 }
 
 // corruptWAL returns the finding about a corrupt record; zero if there is none.

@@ -13,7 +13,7 @@ import (
 	"kineshim/failover/datanode"
 	"kineshim/failover/decide"
 	"kineshim/failover/state"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/record"
 	pb "kineshim/proto"
 )
@@ -150,7 +150,7 @@ func mayReplace(n *datanode.Node, q *pb.ReplaceRequest) *pb.ReplaceResponse {
 	case heard && !q.Alive:
 		return no("%s is alive (%s) and needs no replacement. To replace it anyway, add --yes: it is removed first",
 			q.Node, last)
-	case v.Raft.Exclusions[third] == health.NotJoined:
+	case v.Raft.Exclusions[third] == healthcode.NotJoined:
 		return no("%s was replaced, and has not joined yet. Join it first", third)
 	case !other.Lost && !voterAnswers(&v.Raft, third):
 		return no("%s does not respond. Without %s, only %s and %s are left, and both must agree to admit "+

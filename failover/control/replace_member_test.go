@@ -10,7 +10,7 @@ import (
 	"kineshim/failover/datanode"
 	"kineshim/failover/datanode/nodetest"
 	"kineshim/failover/state"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/record"
 	"kineshim/internal/record/recordtest"
 	pb "kineshim/proto"
@@ -123,7 +123,7 @@ func TestReplace_Refusals(t *testing.T) {
 		}, "b does not respond"},
 		"before the third has joined": {&pb.ReplaceRequest{Node: "w"}, func(f nodetest.Node) {
 			f.Store.Raft.Apart = map[string]string{"b": "new"}
-			f.Store.Raft.Exclusions = map[string]health.Exclusion{"b": health.NotJoined}
+			f.Store.Raft.Exclusions = map[string]healthcode.Exclusion{"b": healthcode.NotJoined}
 		}, "Join it first"},
 		"a live witness": {&pb.ReplaceRequest{Node: "w"}, func(f nodetest.Node) {
 			f.Store.Raft.Heard["w"] = 0

@@ -11,7 +11,7 @@ import (
 	"kineshim/failover/datanode"
 	"kineshim/failover/decide"
 	"kineshim/failover/state"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
 	"kineshim/internal/version"
@@ -89,7 +89,7 @@ func notArmed(v *datanode.View, me, other *pb.NodeStatus, serving bool) []string
 	reachesWitness := v.Raft.LeaderName != "" || v.Raft.Probes[v.Witness].LastSucceeded
 	var why []string
 	switch {
-	case !serving && v.Raft.Exclusions[v.Other] == health.Disowned:
+	case !serving && v.Raft.Exclusions[v.Other] == healthcode.Disowned:
 		return []string{v.Raft.Apart[v.Other]}
 	// The log's content is not confirmed before there is a leader.
 	case !in.Record.Initialized() && in.Local.Role != decide.Absent && other.Reachable:
@@ -189,8 +189,8 @@ func notePrograms(r *pb.StatusResponse, rs *state.RaftStatus) []string {
 
 		const tooOld = "its version is too old to take part"
 		switch {
-		case rs.Exclusions[n.Name] == health.TooOld: // its state still arrives, so it is reachable
-			n.Health, n.Exclusion = tooOld, string(health.TooOld)
+		case rs.Exclusions[n.Name] == healthcode.TooOld: // its state still arrives, so it is reachable
+			n.Health, n.Exclusion = tooOld, string(healthcode.TooOld)
 			why = append(why, version.Describe(n.Name, n.Version))
 		case n.IsOutdated(r):
 			n.Health = tooOld
@@ -331,7 +331,7 @@ func noteRemote(w *pb.NodeStatus, v *datanode.View) {
 	// kineshim init --witness only reserves the witness's place, until a replacement fills it.
 	neverPaired := v.Record.StartLevel() != 0
 	if neverPaired && len(v.Record.Replaced) == 0 && !w.Reachable {
-		w.Health, w.Exclusion = "it has not joined yet", string(health.NotJoined)
+		w.Health, w.Exclusion = "it has not joined yet", string(healthcode.NotJoined)
 	}
 }
 

@@ -11,13 +11,14 @@ import (
 	"kineshim/failover/gate"
 	"kineshim/failover/state"
 	"kineshim/internal/damage"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
 	"kineshim/internal/record/recordtest"
 	"kineshim/postgres"
 	pb "kineshim/proto"
 	"kineshim/status/checks/checkstest"
+	"kineshim/status/words"
 )
 
 func statusOf(f nodetest.Node) *pb.StatusResponse { return Status(f.Node, f.View()) }
@@ -214,9 +215,9 @@ func TestNodeState_ReportsStaleCollations(t *testing.T) {
 func TestStatus_DisownedServerClaimsNoOutage(t *testing.T) {
 	f := nodetest.New("b", recordtest.Solo())
 	f.Store.Raft.Apart = map[string]string{"a": "a-1 answers under another CA"}
-	f.Store.Raft.Exclusions = map[string]health.Exclusion{"a": health.Disowned}
+	f.Store.Raft.Exclusions = map[string]healthcode.Exclusion{"a": healthcode.Disowned}
 	r := checkstest.Report(statusOf(f))
-	text := strings.Join(slices.Concat([]string{r.Headline()}, r.Why(), r.Do()), "\n")
+	text := strings.Join(slices.Concat([]string{words.Headline(r)}, r.Why(), r.Do()), "\n")
 	if !strings.HasPrefix(text, "b has probably been replaced") || !strings.Contains(text, "node replace b") ||
 		strings.Contains(text, "--alone") || strings.Contains(text, "bring it back") {
 		t.Error(text)

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"kineshim/failover/decide"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/netio/dialfailure"
 	"kineshim/internal/record"
 )
@@ -26,7 +26,7 @@ type RaftStatus struct {
 	Void  string
 	Apart map[string]string
 	// Exclusions classifies the reasons in Apart.
-	Exclusions map[string]health.Exclusion
+	Exclusions map[string]healthcode.Exclusion
 	// SplitFrom and WasSplit are as in raftwitness.Status.
 	SplitFrom []string
 	WasSplit  bool

@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"kineshim/integration/harness/cluster"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/proto"
 	"kineshim/testkit/testenv"
 )
@@ -89,10 +89,10 @@ func (m *manyApps) waitApplied(t *testing.T) {
 
 	m.reports(t, m.primary(t), func(s *proto.StatusResponse) (why string) {
 		for _, node := range cluster.Nodes {
-			why += cluster.Passing(health.SettingsUnapplied, m.Name(node))(s)
+			why += cluster.Passing(healthcode.SettingsUnapplied, m.Name(node))(s)
 		}
 		for _, node := range cluster.DataNodes {
-			why += cluster.Passing(health.RestartNeeded, m.Name(node))(s)
+			why += cluster.Passing(healthcode.RestartNeeded, m.Name(node))(s)
 		}
 		return why
 	})

@@ -11,6 +11,7 @@ import (
 	"kineshim/integration/harness/cluster"
 	"kineshim/internal/config"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/proto"
 	"kineshim/testkit/livedir"
 )
@@ -84,7 +85,7 @@ func (r *rig) waitDiverged(ctx context.Context, t *testing.T, want health.Status
 	defer cancel()
 	for _, node := range []string{cluster.A, cluster.B} {
 		must(t, r.WaitStatus(ctx, node, fmt.Sprint("backup_diverged is ", want), func(s *proto.StatusResponse) string {
-			c = cluster.Condition(s, health.BackupDiverged, "")
+			c = cluster.Condition(s, healthcode.BackupDiverged, "")
 			if c.Status != want {
 				return fmt.Sprintf("%+v; %v", c, s.GetBackup())
 			}

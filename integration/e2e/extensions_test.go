@@ -15,7 +15,7 @@ import (
 
 	"kineshim/integration/harness/cluster"
 	"kineshim/internal/config"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/testkit/testenv"
 )
 
@@ -113,7 +113,7 @@ func TestExtensions_MissingPackagesStopNothingElse(t *testing.T) {
 	status, err := r.Status(ctx, b)
 	must(t, err)
 	for _, node := range cluster.DataNodes {
-		if c := cluster.Condition(status, health.PackageMissing, node); c.Fails() {
+		if c := cluster.Condition(status, healthcode.PackageMissing, node); c.Fails() {
 			t.Errorf("after the remedy: %v", c)
 		}
 	}

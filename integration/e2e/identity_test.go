@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"kineshim/integration/harness/cluster"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/proto"
 	"kineshim/testkit/livedir"
 	"kineshim/testkit/testenv"
@@ -117,7 +117,7 @@ func TestDataNode_ReplacedWithoutRaftLogKeepsData(t *testing.T) {
 		must(t, r.KillNode(standby))
 		must(t, os.RemoveAll(r.raftDir(t, standby)))
 		r.start(t, standby)
-		r.reports(t, standby, cluster.Failing(health.MemberExcluded, standby))
+		r.reports(t, standby, cluster.Failing(healthcode.MemberExcluded, standby))
 		r.reports(t, standby, cluster.HealthSays(standby, "shimctl node replace "+standby))
 		r.waitMode(t, p, "solo", failoverWithin)
 		seen := r.logSize(t, standby)

@@ -10,7 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"kineshim/integration/harness/cluster"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/testkit/testenv"
 )
 
@@ -39,7 +39,7 @@ func TestMemoryKill_NamesTheDatabase(t *testing.T) {
 		status, err := r.Status(ctx, node)
 		must(t, err)
 		for _, server := range cluster.DataNodes {
-			if c := cluster.Condition(status, health.OutOfMemory, server); c.Fails() {
+			if c := cluster.Condition(status, healthcode.OutOfMemory, server); c.Fails() {
 				summaries += c.Summary
 			}
 		}

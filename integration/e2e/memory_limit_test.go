@@ -15,6 +15,7 @@ import (
 	"kineshim/integration/harness/cluster"
 	"kineshim/integration/harness/clusterload"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/testkit/testenv"
 )
 
@@ -43,18 +44,18 @@ func TestMemoryLimit_AlarmRefusalAndWayOut(t *testing.T) {
 		must(t, r.Switchover(ctx, cluster.A))
 		r.waitArmed(t)
 	}
-	for _, code := range []health.Code{health.KeysNearLimit, health.KeysRefused, health.CompactionMissing} {
+	for _, code := range []health.Code{healthcode.KeysNearLimit, healthcode.KeysRefused, healthcode.CompactionMissing} {
 		r.reports(t, cluster.B, cluster.Passing(code, ""))
 	}
 
 	keys := clusterload.Filler{Prefix: "/registry/events/" + strings.Repeat("n", 95) + "/"}
 	r.create(t, cluster.A, "/registry/pods/kept")
 	must(t, keys.Add(ctx, r.clients[cluster.B], 55_000))
-	r.reports(t, cluster.B, cluster.Failing(health.KeysNearLimit, ""))
+	r.reports(t, cluster.B, cluster.Failing(healthcode.KeysNearLimit, ""))
 	if err := keys.Add(ctx, r.clients[cluster.B], 30_000); !errors.Is(err, rpctypes.ErrNoSpace) {
 		t.Fatalf("error %v after %d keys; want NOSPACE", err, keys.Count)
 	}
-	r.reports(t, cluster.A, cluster.Failing(health.KeysRefused, ""))
+	r.reports(t, cluster.A, cluster.Failing(healthcode.KeysRefused, ""))
 	must(t, prints(r.shimctlCommand(ctx, cluster.A, "status"), 0, "64.0 MiB of b", "#the-keys-outgrow-memory"))
 
 	must(t, r.KillNode(cluster.A))
@@ -64,7 +65,7 @@ func TestMemoryLimit_AlarmRefusalAndWayOut(t *testing.T) {
 	})
 	r.start(t, cluster.A)
 	r.waitArmed(t)
-	r.reports(t, cluster.A, cluster.Failing(health.KeysRefused, ""))
+	r.reports(t, cluster.A, cluster.Failing(healthcode.KeysRefused, ""))
 	if err := keys.Add(ctx, r.clients[cluster.A], 100); !errors.Is(err, rpctypes.ErrNoSpace) {
 		t.Fatalf("error %v after the failover; want NOSPACE", err)
 	}
@@ -73,12 +74,12 @@ func TestMemoryLimit_AlarmRefusalAndWayOut(t *testing.T) {
 	if events, pods := r.count(t, "/registry/events/"), r.count(t, "/registry/pods/"); events != 0 || pods != 1 {
 		t.Fatalf("%d events and %d pods are left; want 0 and 1. The commands: %v\n%s", events, pods, err, out)
 	}
-	r.reports(t, cluster.A, cluster.Passing(health.KeysRefused, ""))
+	r.reports(t, cluster.A, cluster.Passing(healthcode.KeysRefused, ""))
 
 	created, err := r.clients[cluster.A].Put(ctx, "/registry/pods/new", "")
 	must(t, err)
 	_, err = r.clients[cluster.A].Compact(ctx, created.Header.Revision) // as Kubernetes does
 	must(t, err)
-	r.reports(t, cluster.A, cluster.Passing(health.KeysNearLimit, ""))
+	r.reports(t, cluster.A, cluster.Passing(healthcode.KeysNearLimit, ""))
 	r.verify(t)
 }

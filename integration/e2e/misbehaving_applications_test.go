@@ -15,7 +15,7 @@ import (
 
 	"kineshim/integration/harness/audit"
 	"kineshim/integration/harness/cluster"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/netio/pgwire"
 	"kineshim/proto"
 	"kineshim/testkit/testenv"
@@ -166,7 +166,7 @@ func (n *neighbors) requireOffendersNamed(t *testing.T, primary string) {
 	ctx, cancel := context.WithTimeout(t.Context(), offendWithin)
 	defer cancel()
 	must(t, n.WaitStatus(ctx, primary, "the offenders are named", func(s *proto.StatusResponse) string {
-		disconnected := cluster.Condition(s, health.DatabaseDisconnected, n.Name(primary)).Summary
+		disconnected := cluster.Condition(s, healthcode.DatabaseDisconnected, n.Name(primary)).Summary
 		for database := range bugs {
 			if !strings.Contains(disconnected, "Database "+database) {
 				return "the status doesn't name " + database
@@ -175,7 +175,7 @@ func (n *neighbors) requireOffendersNamed(t *testing.T, primary string) {
 		if strings.Contains(disconnected, "wiki") {
 			return disconnected
 		}
-		return cluster.Failing(health.DatabaseRefused, n.Name(primary))(s)
+		return cluster.Failing(healthcode.DatabaseRefused, n.Name(primary))(s)
 	}))
 
 	for database := range bugs {
@@ -186,7 +186,7 @@ func (n *neighbors) requireOffendersNamed(t *testing.T, primary string) {
 
 	status, err := n.Status(ctx, primary)
 	must(t, err)
-	t.Log(strings.Join(cluster.Condition(status, health.DatabaseDisconnected, n.Name(primary)).Details, "\n"))
+	t.Log(strings.Join(cluster.Condition(status, healthcode.DatabaseDisconnected, n.Name(primary)).Details, "\n"))
 }
 
 // KINESHIM_DURATION=20m sets how long the applications run. The primary's machine fails halfway.

@@ -20,6 +20,7 @@ import (
 	"kineshim/integration/harness/cluster"
 	"kineshim/internal/config"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/process/optional"
 	"kineshim/proto"
 	"kineshim/restarts"
@@ -129,7 +130,7 @@ func (r *crashRig) awaitLeftOut(ctx context.Context, t *testing.T, node string, 
 		_ = r.shimctlCommand(ctx, node, "workloads").Run() // it fails in several ways
 
 		st, err := r.Status(ctx, node)
-		c := cluster.Condition(st, health.PartLeftOut, node)
+		c := cluster.Condition(st, healthcode.PartLeftOut, node)
 		isMissing := func(part string) bool { return !strings.Contains(strings.Join(c.Details, ""), `"`+part+`"`) }
 		if err != nil || c.Status == health.Unknown || len(c.Details) != len(parts) || slices.ContainsFunc(parts, isMissing) {
 			return fmt.Errorf("%s is %s: %q, %v; want %q", c.Key(), c.Status, c.Details, err, parts)
@@ -180,7 +181,7 @@ func (r *crashRig) followRemedy(ctx context.Context, t *testing.T, node string) 
 	t.Helper()
 	st, err := r.Status(ctx, node)
 	must(t, err)
-	remedy := strings.Join(cluster.Condition(st, health.PartLeftOut, node).Remedy, "\n")
+	remedy := strings.Join(cluster.Condition(st, healthcode.PartLeftOut, node).Remedy, "\n")
 	match := regexp.MustCompile(`sudo rm (\S+) && sudo systemctl restart kineshim`).FindStringSubmatch(remedy)
 	if match == nil {
 		t.Fatalf("the remedy is %q", remedy)
@@ -279,7 +280,7 @@ func (r *crashRig) requireSwitchoverRestoresBackups(ctx context.Context, t *test
 
 	var advice []string
 	must(t, r.WaitStatus(ctx, intact, "a switchover is advised", func(st *proto.StatusResponse) string {
-		remedy := strings.Join(cluster.Condition(st, health.PartLeftOut, crashed).Remedy, "\n")
+		remedy := strings.Join(cluster.Condition(st, healthcode.PartLeftOut, crashed).Remedy, "\n")
 		if advice = regexp.MustCompile(`sudo shimctl (promote \S+)`).FindStringSubmatch(remedy); advice == nil {
 			return remedy
 		}
@@ -300,7 +301,7 @@ func (r *crashRig) requireCommandsWork(ctx context.Context, t *testing.T, node s
 		code int
 		want string
 	}{
-		{"status", 0, string(health.PartLeftOut)},
+		{"status", 0, string(healthcode.PartLeftOut)},
 		{"history", 0, "primary"},
 		{"wait --for healthy --ignore-restart-needed", 0, "healthy"},
 		{"notify test", 1, `the part "alarms" has crashed`},

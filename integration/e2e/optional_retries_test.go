@@ -12,6 +12,7 @@ import (
 	"kineshim/integration/harness/cluster"
 	"kineshim/internal/config"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/testkit/testenv"
 )
 
@@ -47,7 +48,7 @@ func (r *crashRig) awaitAllParts(ctx context.Context, t *testing.T, node string)
 	t.Helper()
 	testenv.Within(t, armWithin+3*shortStableAfter, node+" runs all parts", func() error {
 		st, err := r.Status(ctx, node)
-		if c := cluster.Condition(st, health.PartLeftOut, node); err != nil || c.Status != health.OK {
+		if c := cluster.Condition(st, healthcode.PartLeftOut, node); err != nil || c.Status != health.OK {
 			return fmt.Errorf("%s is %s: %q, %v", c.Key(), c.Status, c.Details, err)
 		}
 		return nil

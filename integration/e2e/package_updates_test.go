@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"kineshim/integration/harness/cluster"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/testkit/testenv"
 )
 
@@ -122,26 +122,26 @@ func TestPackageUpdates_ReplacedFiles(t *testing.T) {
 	must(t, err)
 	primary := u.primary(t)
 	standby := cluster.Other(primary)
-	u.await(cluster.Passing(health.RestartNeeded, a), cluster.Passing(health.RestartNeeded, b))
+	u.await(cluster.Passing(healthcode.RestartNeeded, a), cluster.Passing(healthcode.RestartNeeded, b))
 
 	t.Log("a library that only one session has loaded is replaced, and the standby's program is removed")
 	u.change(primary, "cp -p lib/hstore.so lib/new; mv lib/new lib/hstore.so")
 	u.change(standby, "cp -p bin/postgres bin/new; rm bin/postgres")
-	u.await(cluster.Failing(health.RestartNeeded, primary), cluster.Failing(health.PackageMissing, standby))
+	u.await(cluster.Failing(healthcode.RestartNeeded, primary), cluster.Failing(healthcode.PackageMissing, standby))
 	u.doctorSteps("hstore.so")
 
 	status, err := u.Status(t.Context(), standby)
 	must(t, err)
-	if c := cluster.Condition(status, health.RestartNeeded, standby); c.Fails() {
+	if c := cluster.Condition(status, healthcode.RestartNeeded, standby); c.Fails() {
 		t.Errorf("the status asks for a restart that would fail: %+v", c)
 	}
 
 	t.Log("the program is installed again")
 	u.change(standby, "mv bin/new bin/postgres")
-	u.await(cluster.Failing(health.RestartNeeded, standby), cluster.Passing(health.PackageMissing, standby))
+	u.await(cluster.Failing(healthcode.RestartNeeded, standby), cluster.Passing(healthcode.PackageMissing, standby))
 
 	u.restartBoth()
-	u.await(cluster.Passing(health.RestartNeeded, a), cluster.Passing(health.RestartNeeded, b))
+	u.await(cluster.Passing(healthcode.RestartNeeded, a), cluster.Passing(healthcode.RestartNeeded, b))
 }
 
 func TestPackageUpdates_ExtensionsAndCollations(t *testing.T) {
@@ -159,18 +159,18 @@ func TestPackageUpdates_ExtensionsAndCollations(t *testing.T) {
 			done`)
 		}
 		u.restartBoth()
-		u.await(cluster.Failing(health.ExtensionOutdated, ""))
+		u.await(cluster.Failing(healthcode.ExtensionOutdated, ""))
 
 		status, err := u.Status(t.Context(), a)
 		must(t, err)
-		u.follow(cluster.Condition(status, health.ExtensionOutdated, "").Remedy[0])
+		u.follow(cluster.Condition(status, healthcode.ExtensionOutdated, "").Remedy[0])
 
 		// Immich runs such an update at its start, which only succeeds if there is nothing to do.
 		u.cli.sql("photos", `ALTER EXTENSION earthdistance UPDATE;
 			SELECT count(*) FROM pg_extension WHERE extversion = '`+version+`'`, "2")
 	}
 
-	u.await(cluster.Passing(health.ExtensionOutdated, ""))
+	u.await(cluster.Passing(healthcode.ExtensionOutdated, ""))
 
 	u.requireRebuildAfterCollationChange("photos")
 }
@@ -189,7 +189,7 @@ func (u *updateRig) requireRebuildAfterCollationChange(database string) {
 	must(t, u.Stop(t.Context(), standby))
 	u.start(t, standby)
 	u.waitArmed(t)
-	u.await(cluster.Failing(health.CollationChanged, standby))
+	u.await(cluster.Failing(healthcode.CollationChanged, standby))
 
 	must(t, prints(u.shimctlCommand(t.Context(), standby, "promote", standby), 0))
 	const isCurrent = `SELECT collversion = pg_collation_actual_version(oid) FROM pg_collation WHERE collname = 'german'`
@@ -202,5 +202,5 @@ func (u *updateRig) requireRebuildAfterCollationChange(database string) {
 		t.Errorf("the first session finds the version current: %q; want t", answer)
 	}
 
-	u.await(cluster.Passing(health.CollationChanged, cluster.A), cluster.Passing(health.CollationChanged, cluster.B))
+	u.await(cluster.Passing(healthcode.CollationChanged, cluster.A), cluster.Passing(healthcode.CollationChanged, cluster.B))
 }

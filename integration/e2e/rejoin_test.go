@@ -12,6 +12,7 @@ import (
 
 	"kineshim/integration/harness/cluster"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/postgres"
 	"kineshim/postgres/postmaster"
 	"kineshim/proto"
@@ -33,7 +34,7 @@ func (r *rig) rejoinsCalmly(ctx context.Context, t *testing.T, node string) {
 	status, err := r.Status(ctx, node)
 	must(t, err)
 
-	for _, code := range []health.Code{health.DataRepaired, health.WritesLost} {
+	for _, code := range []health.Code{healthcode.DataRepaired, healthcode.WritesLost} {
 		if problem := cluster.Passing(code, node)(status); problem != "" {
 			t.Error(problem)
 		}

@@ -20,7 +20,7 @@ import (
 	"google.golang.org/grpc"
 
 	"kineshim/integration/harness/cluster"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/pki"
 	"kineshim/internal/pki/clientcerts"
 	"kineshim/internal/pki/grpctls"
@@ -52,7 +52,7 @@ func TestStolenDisk_NothingIsTrusted(t *testing.T) {
 	running := etcdClient(t, client, r.ClientURL(survivor))
 	put(t, r, "put before", running)
 	must(t, prints(r.shimctlCommand(ctx, survivor, "certificates", "renew"), 0, "restarted twice"))
-	r.reports(t, survivor, cluster.Failing(health.RestartNeeded, survivor))
+	r.reports(t, survivor, cluster.Failing(healthcode.RestartNeeded, survivor))
 	r.waitArmed(t)
 
 	thief := newIntruder(t, r)
@@ -89,7 +89,7 @@ func TestStolenDisk_NothingIsTrusted(t *testing.T) {
 			}
 			return listsNewCA(t, r, survivor, isLast)
 		})
-		r.reports(t, survivor, cluster.Failing(health.RestartNeeded, survivor))
+		r.reports(t, survivor, cluster.Failing(healthcode.RestartNeeded, survivor))
 		put(t, r, "put before the restart", etcdClient(t, client, r.ClientURL(stolen)))
 		isTrusted := func(cert tls.Certificate) bool { return handshakeWith(t, cert, client) == nil }
 		if !slices.ContainsFunc(slices.Collect(maps.Values(thief.usable(disk))), isTrusted) {
@@ -103,7 +103,7 @@ func TestStolenDisk_NothingIsTrusted(t *testing.T) {
 		must(t, prints(r.shimctlCommand(ctx, survivor, "certificates", "confirm"), 0, "Confirmed"))
 	}
 
-	r.reports(t, survivor, cluster.Passing(health.RestartNeeded, survivor))
+	r.reports(t, survivor, cluster.Passing(healthcode.RestartNeeded, survivor))
 	if after := accepted(); len(after) > 0 {
 		t.Errorf("these still accept what the disk has: %q", after)
 	}

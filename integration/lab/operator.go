@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"kineshim/integration/harness/cluster"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/proto"
 )
 
@@ -124,7 +124,7 @@ func (t *Trial) serveAlone(node string, force bool, shown ...string) {
 func (t *Trial) fenced(alone string) {
 	old := cluster.Other(alone)
 	t.PowerOn(t.W, old)
-	t.reports(old, cluster.Failing(health.MemberExcluded, old))
+	t.reports(old, cluster.Failing(healthcode.MemberExcluded, old))
 	t.says(old, old, "abandoned this voter") // no code names the cause
 	t.OnlyServes(alone, severalLeases)
 	t.logs(t.W, "this voter is void")

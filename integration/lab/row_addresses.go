@@ -10,6 +10,7 @@ import (
 	"kineshim/integration/harness/cluster"
 	"kineshim/integration/lab/testnet"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/proto"
 )
 
@@ -68,13 +69,13 @@ func startsWithoutAddress(t *Trial) {
 	t.untilStatus(t.A, "A serves", armWithin, cluster.Passing(health.DatastoreUnavailable, ""))
 	t.Writes(t.A)
 	for _, port := range []int{t.Ports(t.A).Peer, t.Ports(t.A).Postgres, 2382} {
-		t.reports(t.A, failsNaming(health.ListenAddressAbsent, t.A, fmt.Sprint(spareAddress, ":", port)))
+		t.reports(t.A, failsNaming(healthcode.ListenAddressAbsent, t.A, fmt.Sprint(spareAddress, ":", port)))
 	}
 
 	t.onHost(t.A, "ip address add "+spareAddress+"/24 dev "+testnet.Interface)
 	t.Heal("kill-node", t.B)
 	t.armedWith(t.A)
-	t.reports(t.B, cluster.Passing(health.ListenAddressAbsent, t.A))
+	t.reports(t.B, cluster.Passing(healthcode.ListenAddressAbsent, t.A))
 }
 
 // renumber gives a stopped member spareAddress instead of its own.
@@ -91,9 +92,9 @@ var (
 // awaitMove waits until A reports a member's move, and returns the edit that its remedy asks for.
 func (t *Trial) awaitMove(node string) (edit func(string) string) {
 	old := t.Net.Address(node)
-	t.untilStatus(t.A, "A names both addresses", armWithin, failsNaming(health.MemberUnreachable, node, spareAddress, old))
+	t.untilStatus(t.A, "A names both addresses", armWithin, failsNaming(healthcode.MemberUnreachable, node, spareAddress, old))
 
-	remedy := strings.Join(cluster.Condition(t.status(t.A), health.MemberUnreachable, node).Remedy, "\n")
+	remedy := strings.Join(cluster.Condition(t.status(t.A), healthcode.MemberUnreachable, node).Remedy, "\n")
 	entry := printedMembers.FindString(remedy)
 	if entry == "" || strings.Contains(remedy, "power") {
 		t.Fatalf("the remedy is %q; want an entry for members, and nothing about power", remedy)
@@ -131,7 +132,7 @@ func serverMoves(t *Trial) {
 	t.renumber(t.B)
 	t.Heal("kill-node", t.B)
 	edit := t.awaitMove(t.B)
-	t.reports(t.B, failsNaming(health.ListenAddressAbsent, t.B, t.Net.Address(t.B), spareAddress))
+	t.reports(t.B, failsNaming(healthcode.ListenAddressAbsent, t.B, t.Net.Address(t.B), spareAddress))
 
 	// A has continued without B, so the witness has the longer log, and must be able to call B.
 	t.solo(t.A)

@@ -15,7 +15,7 @@ import (
 
 	"kineshim/integration/harness/cluster"
 	"kineshim/internal/disk"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/postgres/pgsession"
 	"kineshim/proto"
 )
@@ -109,10 +109,10 @@ func (t *Trial) leaveForApplications(node string, bytes int64) {
 
 func (t *Trial) reportsReadOnly(node string, words ...string) {
 	t.untilStatus(node, "the status explains it", serveWithin, func(s *proto.StatusResponse) string {
-		if why := cluster.Failing(health.DatabasesReadOnly, node)(s); why != "" {
+		if why := cluster.Failing(healthcode.DatabasesReadOnly, node)(s); why != "" {
 			return why
 		}
-		return lacks(fmt.Sprint(cluster.Condition(s, health.DatabasesReadOnly, node).Details), words)
+		return lacks(fmt.Sprint(cluster.Condition(s, healthcode.DatabasesReadOnly, node).Details), words)
 	})
 }
 

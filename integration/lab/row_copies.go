@@ -9,7 +9,7 @@ import (
 
 	"kineshim/integration/harness/cluster"
 	"kineshim/integration/lab/testnet"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // These are from the members' logs.
@@ -111,7 +111,7 @@ func (t *Trial) split() (stopCopy func()) {
 
 	t.Heal("cut", t.A+"-"+t.B)
 	for _, node := range cluster.DataNodes {
-		t.reports(node, cluster.Failing(health.ClusterSplit, node))
+		t.reports(node, cluster.Failing(healthcode.ClusterSplit, node))
 	}
 	t.OnlyServes(t.B, aWhile)
 	t.answersNoRead(t.A)
@@ -206,7 +206,7 @@ func copiedServerSplits(t *Trial) {
 	t.logs(foreign, "gate open")
 
 	t.reachOriginal()
-	t.reports(t.A, cluster.Failing(health.ClusterSplit, t.A))
+	t.reports(t.A, cluster.Failing(healthcode.ClusterSplit, t.A))
 	t.logs(t.B, isVoid)
 	t.OnlyServes(t.A, aWhile)
 	t.advises(t.A, fmt.Sprintf("on %s: shimctl serve --alone --force", t.A))

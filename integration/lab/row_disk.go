@@ -13,7 +13,7 @@ import (
 
 	"kineshim/integration/harness/audit"
 	"kineshim/integration/harness/cluster"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/proto"
 )
 
@@ -191,6 +191,6 @@ func lacksSpace(node string, full bool) cluster.Check {
 		if state.GetDiskFailing() || state.GetDiskFull() != full {
 			return fmt.Sprintf("the disk of %s: %q; want full: %t", node, state.GetDiskTrouble(), full)
 		}
-		return cluster.Failing(health.DiskTrouble, node)(s)
+		return cluster.Failing(healthcode.DiskTrouble, node)(s)
 	}
 }

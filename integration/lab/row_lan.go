@@ -7,7 +7,7 @@ import (
 
 	"kineshim/integration/harness/cluster"
 	"kineshim/integration/lab/testnet"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 var lanRows = []Row{
@@ -17,7 +17,7 @@ var lanRows = []Row{
 			filter := addressFilter(t.A, t.B, Client)
 			t.Do("A may only use its own IPv4 address", func() error { return t.Net.Cut(filter...) })
 			for _, via := range []string{t.A, t.B} {
-				t.untilStatus(via, "the silence is reported", time.Minute, cluster.Failing(health.AddressTrouble, t.B))
+				t.untilStatus(via, "the silence is reported", time.Minute, cluster.Failing(healthcode.AddressTrouble, t.B))
 			}
 			t.OnlyServes(t.A, longerThanVIPDelays)
 			t.Armed()

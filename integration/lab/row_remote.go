@@ -10,7 +10,7 @@ import (
 	takeover "kineshim/failover/report"
 	"kineshim/integration/harness/cluster"
 	"kineshim/integration/lab/testnet"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 const (
@@ -126,7 +126,7 @@ func losesUplink(t *Trial) {
 	epoch, began := t.Epoch(t.A), time.Now()
 	t.routerDrops(t.Net.Uplink.Blocked, func() {
 		lost := t.Do("the uplink is lost", t.Net.Uplink.BlockAll)
-		t.disarmedSince(lost, cluster.Failing(health.MemberUnreachable, t.W))
+		t.disarmedSince(lost, cluster.Failing(healthcode.MemberUnreachable, t.W))
 		t.solo(t.A)
 		t.OnlyServes(t.A, severalLeases)
 	})

@@ -13,7 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"kineshim/integration/harness/cluster"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/proto"
 	"kineshim/status/checks"
 )
@@ -41,7 +41,7 @@ var restartRows = []Row{
 			t.Heal("kill-node", t.A, t.B)
 			t.Serves(t.B)
 			t.armedWith(t.B)
-			t.reports(t.A, cluster.Failing(health.DataRepaired, t.A))
+			t.reports(t.A, cluster.Failing(healthcode.DataRepaired, t.A))
 			if t.state(t.A).GetIntegrity().GetRepairedUnixMilli() == 0 {
 				t.Failf("A has withdrawn its finding, and was not cloned")
 			}

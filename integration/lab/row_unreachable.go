@@ -12,7 +12,7 @@ import (
 
 	"kineshim/integration/harness/cluster"
 	"kineshim/integration/lab/testnet"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/netio/dialfailure"
 	"kineshim/proto"
 )
@@ -129,7 +129,7 @@ func unreachable(member string, kind dialfailure.Kind, words ...string) cluster.
 		if got := s.Member(member).GetDialFailure(); got != string(kind) {
 			return fmt.Sprintf("the last connection to %s failed with %q, want %q", member, got, kind)
 		}
-		c := cluster.Condition(s, health.MemberUnreachable, member)
+		c := cluster.Condition(s, healthcode.MemberUnreachable, member)
 		return lacks(strings.Join(slices.Concat(c.Details, c.Remedy), "\n"), words)
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"kineshim/failover/decide"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // This file checks that alarms and advice are true, and that no restart is needless. It applies while
@@ -17,7 +18,7 @@ import (
 const readStatusEvery = 500 * ms
 
 var (
-	diskAlarms = []health.Code{health.DiskTrouble, health.DataDamaged, health.DataRepaired, health.DataSetAside}
+	diskAlarms = []health.Code{healthcode.DiskTrouble, healthcode.DataDamaged, healthcode.DataRepaired, healthcode.DataSetAside}
 	// claimsHarm matches a line that states damage or a loss as a fact.
 	claimsHarm = regexp.MustCompile(`(?i).*(damaged|writes were lost).*`)
 )
@@ -76,7 +77,7 @@ func (h *honestChecker) checkNoHarmClaimed(m *machine, report health.Report, tex
 // failed link to it.
 func (h *honestChecker) checkReachability(m *machine, report health.Report, text string) {
 	for _, o := range h.w.machines {
-		c := report.Get(health.MemberUnreachable, o.name)
+		c := report.Get(healthcode.MemberUnreachable, o.name)
 		if !c.Fails() || !h.reaches(m, o) {
 			continue
 		}

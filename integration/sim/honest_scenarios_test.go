@@ -4,7 +4,7 @@ import (
 	"strings"
 	"time"
 
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	pb "kineshim/proto"
 )
 
@@ -155,7 +155,7 @@ func (w *world) leaveSurvivor() {
 
 // reportsLostWrites requires the alarm about the writes that a server has saved, with the text.
 func (m *machine) reportsLostWrites(savedBy *machine, text string) {
-	c := m.report().Get(health.WritesLost, savedBy.name)
+	c := m.report().Get(healthcode.WritesLost, savedBy.name)
 	m.w.require(c.Fails() && strings.Contains(strings.Join(c.Details, "\n"), text),
 		"want lost writes with %q, but %s reports %+v", text, m.name, c)
 }

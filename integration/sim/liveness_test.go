@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // Liveness is checked before the faults heal. The driver holds them as they are: none begins and
@@ -101,7 +102,7 @@ func (w *world) stoppedWithRemedy() bool {
 	reports := func(code health.Code) bool {
 		return slices.ContainsFunc(failing, func(c health.Condition) bool { return c.Code == code && len(c.Remedy) > 0 })
 	}
-	return reports(health.DatastoreUnavailable) && reports(health.MemberUnreachable)
+	return reports(health.DatastoreUnavailable) && reports(healthcode.MemberUnreachable)
 }
 
 // restoreIfInconsistent stands for the operator of a primary whose pages are newer than its WAL.

@@ -11,6 +11,7 @@ import (
 	"kineshim/internal/health"
 	pb "kineshim/proto"
 	"kineshim/status/checks"
+	"kineshim/status/collector"
 	"kineshim/status/statustext"
 	"kineshim/testkit/testenv"
 )
@@ -164,7 +165,7 @@ type outagePlan struct {
 
 // readPlan returns the plan as it is once the failure has lasted for an hour, with all late steps.
 func (m *machine) readPlan() (p outagePlan) {
-	status, collector := m.status(), health.Collector{Self: m.name}
+	status, collector := m.status(), collector.Collector{Self: m.name}
 	var report health.Report
 	for _, at := range []time.Time{time.Now(), time.Now().Add(time.Hour)} {
 		report = collector.Collect(at, checks.Datastore(status, time.Now()), checks.Members(status))

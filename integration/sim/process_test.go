@@ -21,7 +21,6 @@ import (
 	"kineshim/failover/lostwrites"
 	"kineshim/internal/config"
 	"kineshim/internal/disk"
-	"kineshim/internal/health"
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
 	"kineshim/internal/timers"
@@ -31,6 +30,7 @@ import (
 	"kineshim/raftwitness/incarnation"
 	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/transport"
+	"kineshim/status/collector"
 
 	"github.com/hashicorp/raft"
 )
@@ -40,7 +40,7 @@ var errDead = errors.New("the process is dead")
 // process is one life of kineshim or raftwitness, wired as their daemons do.
 type process struct {
 	// health is used only by the driver.
-	health health.Collector
+	health collector.Collector
 
 	m   *machine
 	dir string

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // In these scenarios, a node with a healthy disk can't simply start and follow.
@@ -223,7 +224,7 @@ func (m *machine) wasRebuilt(rewinds, clones int) {
 func (w *world) requireNoAlarm() {
 	for _, m := range w.machines[:2] {
 		for _, c := range m.report().Where(health.Condition.Fails) {
-			w.require(c.Code != health.DataRepaired && c.Code != health.WritesLost, "%s says: %s", m.name, c.Summary)
+			w.require(c.Code != healthcode.DataRepaired && c.Code != healthcode.WritesLost, "%s says: %s", m.name, c.Summary)
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/record"
 )
 
@@ -138,7 +139,7 @@ func (m *machine) contradicts(other *machine) bool {
 }
 
 func (m *machine) splitCondition() health.Condition {
-	return m.report().Get(health.ClusterSplit, m.name)
+	return m.report().Get(healthcode.ClusterSplit, m.name)
 }
 
 func (w *world) bothReportSplit() bool {

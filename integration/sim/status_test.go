@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	pb "kineshim/proto"
+	"kineshim/status/words"
 )
 
 // statusScenarios check what an operator reads during a failure.
@@ -84,7 +85,7 @@ var statusScenarios = []scenario{
 // text, and none of the others.
 func (m *machine) shows(want string, unwanted ...string) {
 	r := m.report()
-	text := strings.Join(slices.Concat([]string{r.Headline()}, r.Why(), r.Do()), "\n")
+	text := strings.Join(slices.Concat([]string{words.Headline(r)}, r.Why(), r.Do()), "\n")
 	wrong := slices.ContainsFunc(unwanted, func(s string) bool { return strings.Contains(text, s) })
 	m.w.require(strings.Contains(text, want) && !wrong, "want %q without %q, but the status on %s is:\n%s",
 		want, unwanted, m.name, text)

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // recreated is exclusive, and a drain leaves it.
@@ -114,7 +114,7 @@ func TestWorkloads_PowerSwitchAndCrashes(t *testing.T) {
 func (s *shop) switchOnAsAdvised(h *Host) {
 	s.t.Helper()
 	remedy := "sudo shimctl node on " + h.Name
-	s.awaitAlarm("wrong", health.ServerSwitchedOff, remedy)
+	s.awaitAlarm("wrong", healthcode.ServerSwitchedOff, remedy)
 	s.Witness.Until("raftwitness status || true", remedy)
 	s.other(h).Run("shimctl status >/root/status || ! grep 'node replace' /root/status")
 	h.SetCable(true)
@@ -147,7 +147,7 @@ func TestWorkloads_SpreadBackWithoutFailedRequests(t *testing.T) {
 	time.Sleep(settled) // the last replacement gets requests too
 	s.requireNoFailure("spreading, to web", web())
 	s.requireNoFailure("spreading, to till", till())
-	s.awaitAlarm("well", health.ServerSwitchedOff, "Resolved")
+	s.awaitAlarm("well", healthcode.ServerSwitchedOff, "Resolved")
 
 	s.Logf("someone else drains a server")
 	s.Node2.Run("k3s kubectl drain node1 --pod-selector 'app in (web,traefik,coredns)'")

@@ -3,7 +3,7 @@ package site
 import (
 	"testing"
 
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // followingUFWAdvice wraps a command, so that each ufw command that it prints runs at once, as in a
@@ -87,7 +87,7 @@ func TestFirewall_QuickstartAndPowerCutWithUFW(t *testing.T) {
 	primary.PowerOff()
 	requireWorks("a power cut", standby)
 	standby.AwaitStatus("no application is down", func(st Status) bool {
-		return !st.Conditions.Get(health.PodsPinned, "").Fails()
+		return !st.Conditions.Get(healthcode.PodsPinned, "").Fails()
 	})
 
 	s.PowerOn(primary)

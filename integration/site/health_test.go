@@ -15,6 +15,7 @@ import (
 	"kineshim/integration/harness/healthcheck"
 	"kineshim/integration/lab/testnet"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/status/alarm"
 )
 
@@ -116,32 +117,32 @@ func TestHealth_AlarmStaysOpenWhileApplicationsAreDown(t *testing.T) {
 	time.Sleep(3 * time.Second)
 	s.Node2.Run("systemctl restart kineshim")
 	s.awaitRecovery("a power cut, and a restart of the survivor's kineshim", cut, time.Minute, tillPort)
-	s.awaitAlarm("wrong", health.PodsWaiting, "shimctl node off node1")
+	s.awaitAlarm("wrong", healthcode.PodsWaiting, "shimctl node off node1")
 	s.Node2.Run("systemctl restart kineshim")
-	s.requireAlarmStays(s.Node2, health.PodsWaiting)
+	s.requireAlarmStays(s.Node2, healthcode.PodsWaiting)
 	s.PowerOn(s.Node1)
 	s.Node2.Until("shimctl status", "systemctl status k3s")
-	s.requireAlarmStays(s.Node1, health.PodsWaiting)
+	s.requireAlarmStays(s.Node1, healthcode.PodsWaiting)
 	s.Witness.Run("raftwitness status && ! raftwitness status --check", "APPLICATIONS ARE DOWN", "StatefulSet default/db")
 	s.Node1.Run("rm " + broken + " && systemctl restart k3s")
 	s.readmit(s.Node1)
-	s.awaitAlarm("well", health.PodsWaiting, "Resolved")
+	s.awaitAlarm("well", healthcode.PodsWaiting, "Resolved")
 
 	// A maintenance is left on, and the other server fails.
 	s.Node1.Run("shimctl maintenance start")
 	s.Node1.Run("shimctl wait")
-	s.Witness.Until("raftwitness status", string(health.MaintenanceOn))
+	s.Witness.Until("raftwitness status", string(healthcode.MaintenanceOn))
 	time.Sleep(steady)
 	s.Node2.PowerOff()
 	s.awaitRecovery("a power cut during the other's maintenance", time.Now(), time.Minute, tillPort)
-	s.awaitAlarm("wrong", health.MaintenanceLifted, "don't switch node1 off")
+	s.awaitAlarm("wrong", healthcode.MaintenanceLifted, "don't switch node1 off")
 
 	// Someone else's cordon stays, so db's replacement is pending.
 	s.Node1.Run("k3s kubectl cordon node1 && echo node2 is off | shimctl node off node2")
-	s.awaitAlarm("wrong", health.PodsPending, "StatefulSet default/db")
-	s.requireAlarmStays(s.Node1, health.PodsPending)
+	s.awaitAlarm("wrong", healthcode.PodsPending, "StatefulSet default/db")
+	s.requireAlarmStays(s.Node1, healthcode.PodsPending)
 	s.Node1.Run("k3s kubectl uncordon node1")
 	s.readmit(s.Node2)
-	s.awaitAlarm("well", health.MaintenanceLifted, "Resolved")
+	s.awaitAlarm("well", healthcode.MaintenanceLifted, "Resolved")
 	s.requireOneWriter()
 }

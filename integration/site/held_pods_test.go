@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // recreatedFormat is a Deployment with the strategy Recreate, the pod's annotations, and more of its specification.
@@ -87,9 +88,9 @@ func TestWorkloads_HeldPodsWaitForProof(t *testing.T) {
 	survivor.deployRecreated("impatient", "", hostPathVolume+ownLimit)
 
 	s.Logf("a refused patch is reported")
-	survivor.AwaitCondition(health.PodsNotHeld, survivor.Name, health.Failing)
+	survivor.AwaitCondition(healthcode.PodsNotHeld, survivor.Name, health.Failing)
 	survivor.Run("k3s kubectl delete -f /root/frozen.yaml")
-	survivor.AwaitCondition(health.PodsNotHeld, survivor.Name, health.OK)
+	survivor.AwaitCondition(healthcode.PodsNotHeld, survivor.Name, health.OK)
 	survivor.Run(hasLimit("ledger", tenYears))
 
 	s.Logf("one pod starts just before the cut, and is held only after the taint")
@@ -112,7 +113,7 @@ func TestWorkloads_HeldPodsWaitForProof(t *testing.T) {
 		survivor.Until(podsOf(app), "[Running "+survivor.Name+"]")
 	}
 	survivor.Run("k3s kubectl get volumeattachments -o jsonpath={..nodeName}", victim.Name)
-	survivor.AwaitCondition(health.PodsWaiting, "", health.Failing)
+	survivor.AwaitCondition(healthcode.PodsWaiting, "", health.Failing)
 
 	s.Logf("proof releases only the exclusive pods")
 	victim.PowerOff()
@@ -152,7 +153,7 @@ func TestWorkloads_PreviousReleaseMovesAHeldPod(t *testing.T) {
 	old.Run("shimctl workloads --wide | tee /dev/stderr | { ! grep 'has no effect'; }")
 
 	upgraded.PowerOff()
-	old.AwaitCondition(health.PodsWaiting, "", health.Failing)
+	old.AwaitCondition(healthcode.PodsWaiting, "", health.Failing)
 	old.Until(answer(upgraded.Name+" is off", "shimctl node off "+upgraded.Name), "default/till")
 	old.Until(hasOnePod("till", old))
 }

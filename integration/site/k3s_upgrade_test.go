@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // The lab has one kubelet, so the releases differ only in k3s's own number.
@@ -54,7 +55,7 @@ func TestK3s_UpgradesOneServerAtATime(t *testing.T) {
 	s.Node1.fails(5, command+kubernetes+"+k3s1", "downgrade")
 	s.Node1.fails(5, documented("--agent"), "First upgrade both servers")
 	s.Node2.Run("systemctl restart --no-block kineshim-checks")
-	s.Node1.AwaitCondition(health.K3sVersionsDiffer, s.Node2.Name, health.Failing)
+	s.Node1.AwaitCondition(healthcode.K3sVersionsDiffer, s.Node2.Name, health.Failing)
 	s.Node1.Run("shimctl status -o json", documented("| sh'"))
 
 	// Without --version, the command installs the newest server's release, and then has nothing to restart.
@@ -64,7 +65,7 @@ func TestK3s_UpgradesOneServerAtATime(t *testing.T) {
 	s.Node2.Run(install+"; systemctl is-enabled k3s; "+invocationOf+"k3s", running)
 
 	s.Node2.Run("systemctl restart --no-block kineshim-checks")
-	s.Node1.AwaitCondition(health.K3sVersionsDiffer, s.Node2.Name, health.OK)
+	s.Node1.AwaitCondition(healthcode.K3sVersionsDiffer, s.Node2.Name, health.OK)
 
 	requireHarmlessRestart(agent, "k3s-agent", []string{clusterIP}, func() {
 		agent.Run(s.Node1.Run(documented("--agent") + " 2>/dev/null"))

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/appstatus"
+	"kineshim/internal/health/healthcode"
 	"kineshim/status/alarm"
 )
 
@@ -102,11 +104,11 @@ func (s *featured) requireEverythingWorks() {
 
 	s.Logf("the other server would recover them")
 	s.holder.Run("kubectl annotate pvc --all kineshim/recover=1d")
-	s.other(s.holder).Until(runUnit+"; shimctl workloads", health.Recovers)
+	s.other(s.holder).Until(runUnit+"; shimctl workloads", appstatus.Recovers)
 
 	for _, h := range s.Servers() {
 		h.Run("systemctl restart kineshim-images; shimctl images pull", "has the images")
-		h.AwaitCondition(health.VolumeRestoreUnready, h.Name, health.OK)
+		h.AwaitCondition(healthcode.VolumeRestoreUnready, h.Name, health.OK)
 		s.requireAlarmArrives(h, "shimctl notify test")
 	}
 	s.requireAlarmArrives(s.Witness, "raftwitness notify-test")

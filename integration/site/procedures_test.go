@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // The data of both restores is from before the features were enabled.
@@ -108,11 +109,11 @@ func (s *Site) restartK3sAfterRenewal(h *Host) {
 	page := ReadSection(s.t, "docs/operate/security.md", "Restart k3s after a renewal")
 
 	for range 2 {
-		h.AwaitCondition(health.RestartNeeded, h.Name, health.Failing)
+		h.AwaitCondition(healthcode.RestartNeeded, h.Name, health.Failing)
 		h.Run(page.Command("wait --for"))
 		h.Run(page.Command("--k3s")+" --yes", "has succeeded")
 	}
-	h.AwaitCondition(health.RestartNeeded, h.Name, health.OK)
+	h.AwaitCondition(healthcode.RestartNeeded, h.Name, health.OK)
 }
 
 func TestProcedures_Leaving(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // joinCommand returns the join command in the output of a replace command.
@@ -34,7 +35,7 @@ func TestReplace_EachMachine(t *testing.T) {
 
 	s.Witness.Reinstall()
 	Wait(s.Witness.Install("raftwitness"))
-	s.Node2.AwaitCondition(health.MemberUnreachable, s.Witness.Name, health.Failing)
+	s.Node2.AwaitCondition(healthcode.MemberUnreachable, s.Witness.Name, health.Failing)
 	s.Witness.Run(joinCommand(t, s.Node2.Run(page.Command("witness replace"))))
 	s.Primary()
 

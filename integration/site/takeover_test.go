@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/status/alarm"
 )
 
@@ -59,33 +60,33 @@ func (s *shop) brokenNeeds() []brokenNeed {
 			fix: "iptables -w -D INPUT " + rule}
 	}
 	detour := func(on, to *Host) brokenNeed {
-		return brokenNeed{code: health.RouteThroughMember, on: on, remedy: "a direct route to " + to.Name,
+		return brokenNeed{code: healthcode.RouteThroughMember, on: on, remedy: "a direct route to " + to.Name,
 			fault: "sysctl -w net.ipv4.conf.{all,eth0}.accept_redirects=0; " +
 				"ip route add " + to.Address + " via " + s.Node1.Address,
 			fix: "ip route del " + to.Address}
 	}
 	const setAPI = `echo 'apiserver: {listen: ":7443", servers: ["%s:6443", "%s:%d"]}' | shimctl config set`
 	return []brokenNeed{
-		{code: health.NodeUnschedulable, fault: "k3s kubectl cordon node2", remedy: `(sudo k3s kubectl uncordon node2)`},
-		{code: health.APIServerUnreachable, fault: fmt.Sprintf(setAPI, s.Node1.Address, s.Node2.Address, 6450),
+		{code: healthcode.NodeUnschedulable, fault: "k3s kubectl cordon node2", remedy: `(sudo k3s kubectl uncordon node2)`},
+		{code: healthcode.APIServerUnreachable, fault: fmt.Sprintf(setAPI, s.Node1.Address, s.Node2.Address, 6450),
 			remedy: "apiserver.servers", fix: fmt.Sprintf(setAPI, s.Node1.Address, s.Node2.Address, 6443)},
-		firewall(health.PortBlocked, "-p tcp --dport 7443 -j DROP", "open TCP port 7443"),
-		firewall(health.PortBlocked, "-p tcp --dport 2379 -i eth0 -j REJECT", "open TCP port 2379"),
+		firewall(healthcode.PortBlocked, "-p tcp --dport 7443 -j DROP", "open TCP port 7443"),
+		firewall(healthcode.PortBlocked, "-p tcp --dport 2379 -i eth0 -j REJECT", "open TCP port 2379"),
 		detour(s.Node2, s.Witness),
 		detour(s.Witness, s.Node2),
-		{code: health.PowerSwitchTrouble, fault: "sed -i s/=8080/=8089/ /etc/kineshim/node1.fence",
+		{code: healthcode.PowerSwitchTrouble, fault: "sed -i s/=8080/=8089/ /etc/kineshim/node1.fence",
 			remedy: "workloads.fence.node1", fix: "sed -i s/=8089/=8080/ /etc/kineshim/node1.fence"},
-		{code: health.AddonsNotSpread, fault: oneNodeDNS, remedy: `run (kubectl .*)`},
-		{code: health.K3sOptionsDiffer, fault: "echo 'cluster-domain: shop.example' >" + extraK3sConfig,
+		{code: healthcode.AddonsNotSpread, fault: oneNodeDNS, remedy: `run (kubectl .*)`},
+		{code: healthcode.K3sOptionsDiffer, fault: "echo 'cluster-domain: shop.example' >" + extraK3sConfig,
 			remedy: "the same options", fix: "rm " + extraK3sConfig},
-		{code: health.K3sCannotStart, fault: "echo 'broken: [' >" + extraK3sConfig,
+		{code: healthcode.K3sCannotStart, fault: "echo 'broken: [' >" + extraK3sConfig,
 			remedy: "fix that file", fix: "rm " + extraK3sConfig},
-		{code: health.UnitDisabled, fault: "systemctl disable kineshim", remedy: `(systemctl enable .*)`},
-		{code: health.UnitDisabled, fault: "systemctl disable k3s", remedy: `(systemctl enable .*)`},
-		{code: health.RenewalDue, fault: ageCertificate(30),
+		{code: healthcode.UnitDisabled, fault: "systemctl disable kineshim", remedy: `(systemctl enable .*)`},
+		{code: healthcode.UnitDisabled, fault: "systemctl disable k3s", remedy: `(systemctl enable .*)`},
+		{code: healthcode.RenewalDue, fault: ageCertificate(30),
 			remedy: "sudo shimctl maintenance restart --k3s", fix: "sudo shimctl maintenance restart --k3s --yes"},
-		{code: health.K3sCertificateExpired, fault: ageCertificate(0), remedy: `(sudo systemctl restart k3s)`},
-		{code: health.NodeNotReady, fault: "systemctl stop k3s", remedy: "check k3s on node2", fix: "systemctl start k3s"},
+		{code: healthcode.K3sCertificateExpired, fault: ageCertificate(0), remedy: `(sudo systemctl restart k3s)`},
+		{code: healthcode.NodeNotReady, fault: "systemctl stop k3s", remedy: "check k3s on node2", fix: "systemctl start k3s"},
 	}
 }
 
@@ -103,8 +104,8 @@ func TestHealthy_EachNeedOfATakeover(t *testing.T) {
 
 	// The key is created on one disk. Sharing it takes a remedy on each server.
 	const encrypt = "echo 'secrets-encryption: true' >" + extraK3sConfig + " && systemctl restart k3s"
-	s.breakAndFix(brokenNeed{code: health.SecretsKeyUnshared, fault: encrypt, remedy: `(sudo shimctl k3s repair)`})
-	s.breakAndFix(brokenNeed{code: health.SecretsKeyUnshared, on: s.Node1, fault: "true",
+	s.breakAndFix(brokenNeed{code: healthcode.SecretsKeyUnshared, fault: encrypt, remedy: `(sudo shimctl k3s repair)`})
+	s.breakAndFix(brokenNeed{code: healthcode.SecretsKeyUnshared, on: s.Node1, fault: "true",
 		remedy: "add secrets-encryption: true", fix: encrypt})
 	s.awaitHealthy()
 
@@ -131,11 +132,11 @@ func (s *shop) breakAndFix(need brokenNeed) {
 	h := cmp.Or(need.on, s.Node2)
 	h.Run(need.fault)
 	advice := s.awaitCondition(need.code, h, health.Failing)
-	if need.code.Check().Impact == health.Notice {
+	if healthcode.Lookup(need.code).Impact == health.Notice {
 		s.Node1.Run("shimctl wait --for healthy")
 		s.await("the notice causes an alarm", func() string {
 			time.Sleep(retryEvery)
-			if m := s.inbox.last(alarm.Kind(need.code.Check().Alarm)); !slices.Contains(m.Codes, need.code) {
+			if m := s.inbox.last(alarm.Kind(healthcode.Lookup(need.code).Alarm)); !slices.Contains(m.Codes, need.code) {
 				return "the last one is: " + m.Text
 			}
 			return ""
@@ -172,7 +173,7 @@ func TestHealthy_QuietThroughARebootOfEachMember(t *testing.T) {
 		watcher.Run("k3s kubectl wait --for=condition=Ready nodes --all --timeout 0")
 		watcher.Run("shimctl status --check && ! shimctl status | grep -E '^(note|  code):'")
 	}
-	s.awaitCondition(health.RenewalDue, s.Node2, health.OK) // so the timer is installed
+	s.awaitCondition(healthcode.RenewalDue, s.Node2, health.OK) // so the timer is installed
 	s.inbox.mu.Lock()
 	defer s.inbox.mu.Unlock()
 	for _, m := range s.inbox.all {

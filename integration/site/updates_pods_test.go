@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"kineshim/integration/lab/testnet"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/status/alarm"
 )
 
@@ -113,7 +113,7 @@ func TestUpdates_RebootWaitsForPods(t *testing.T) {
 	s.await("the alarm names the pod, and says how to accept it", func() string {
 		m := s.inbox.last(alarm.Health)
 		saysAll := contains(m.Text, []string{missing, "--cancel, accepts that"}) == nil
-		if saysAll && slices.Contains(m.Codes, health.RestartStopped) {
+		if saysAll && slices.Contains(m.Codes, healthcode.RestartStopped) {
 			return ""
 		}
 		time.Sleep(retryEvery)

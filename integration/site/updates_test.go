@@ -8,6 +8,7 @@ import (
 
 	"kineshim/integration/e2e/upgrade"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/status/alarm"
 )
 
@@ -56,7 +57,7 @@ func TestUpdates_FirstServerDoesNotReturn(t *testing.T) {
 	second.fails(1, page.Command("--follow"), "has stopped", first.Name+" isn't back")
 	s.await("the alarm names the server", func() string {
 		m := s.inbox.last(alarm.Health)
-		if slices.Contains(m.Codes, health.RestartStopped) && strings.Contains(m.Text, "get "+first.Name+" running") {
+		if slices.Contains(m.Codes, healthcode.RestartStopped) && strings.Contains(m.Text, "get "+first.Name+" running") {
 			return ""
 		}
 		time.Sleep(retryEvery)
@@ -101,9 +102,9 @@ func TestUpdates_WindowNeedsNobody(t *testing.T) {
 	s.Node1.Run("k3s kubectl delete pdb db")
 
 	s.Logf("before the window, only the alarms wait")
-	s.awaitCondition(health.RenewalDue, s.Node1, health.Failing)
-	time.Sleep(health.CertificateExpiring.Check().Grace + 10*time.Second) // the delay of that kind of alarm
-	s.Node1.Run("! shimctl status --check", string(health.RestartNeeded), "node2 will reboot")
+	s.awaitCondition(healthcode.RenewalDue, s.Node1, health.Failing)
+	time.Sleep(healthcode.Lookup(healthcode.CertificateExpiring).Grace + 10*time.Second) // the delay of that kind of alarm
+	s.Node1.Run("! shimctl status --check", string(healthcode.RestartNeeded), "node2 will reboot")
 
 	s.Node2.Reboot(windowIn(page, 0))
 	s.Node1.Run("shimctl maintenance restart --follow", "by the update window has succeeded")

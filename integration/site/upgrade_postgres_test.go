@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // Both servers move from Debian 12 to 13 in place, and then the data from PostgreSQL 15 to 17 and back.
@@ -37,11 +38,11 @@ func TestUpgradePostgres_WithDebianInPlace(t *testing.T) {
 
 	for _, h := range s.Servers() { // as dpkg replaces a file
 		h.Run("cd /usr/lib/postgresql/15/bin && cp -p postgres new && mv new postgres")
-		h.AwaitCondition(health.RestartNeeded, h.Name, health.Failing)
+		h.AwaitCondition(healthcode.RestartNeeded, h.Name, health.Failing)
 	}
 	s.Node1.Run(page.Command("maintenance restart")+" --yes", "has succeeded")
 	for _, h := range s.Servers() {
-		h.AwaitCondition(health.RestartNeeded, h.Name, health.OK)
+		h.AwaitCondition(healthcode.RestartNeeded, h.Name, health.OK)
 	}
 	check("restarted", "15")
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // withFreezerV1 precedes a command that is to see only cgroup v1.
@@ -53,7 +54,7 @@ func (s *bank) requireQuiet() {
 	s.t.Helper()
 	s.awaitHealthy()
 	for _, h := range s.Servers() {
-		s.awaitCondition(health.VolumeBackupFailed, h, health.OK)
+		s.awaitCondition(healthcode.VolumeBackupFailed, h, health.OK)
 		h.Run("shimctl status; ! shimctl status | grep 'code: .*volume'")
 		h.Run("journalctl -u kineshim-volumes", "No entries")
 		h.Run("systemctl list-units --failed 'kineshim*' 'run-*'", "0 loaded units")

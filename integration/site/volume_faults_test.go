@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // watchFreezer defines frozen, which starts no process, so that it sees even a short pause.
@@ -138,15 +139,15 @@ func TestVolumeBackup_ReportsFailures(t *testing.T) {
 func (s *bank) awaitFailure(cause string) {
 	s.t.Helper()
 	s.Node1.Run(hourPasses + "systemctl start kineshim-volumes")
-	s.Node2.Until("shimctl status || true", string(health.VolumeBackupFailed), cause)
+	s.Node2.Until("shimctl status || true", string(healthcode.VolumeBackupFailed), cause)
 	s.awaitCashiers(s.Node1)
 	s.Node1.Put("still", "writable")
 }
 
 func (s *bank) fixAndRetry(fix string) {
 	s.t.Helper()
-	advice := s.awaitCondition(health.VolumeBackupFailed, s.Node1, health.Failing)
+	advice := s.awaitCondition(healthcode.VolumeBackupFailed, s.Node1, health.Failing)
 	s.Node1.Run(fix)
 	s.backUp(s.Node1, s.printed(advice, `sudo shimctl .*`))
-	s.awaitCondition(health.VolumeBackupFailed, s.Node1, health.OK)
+	s.awaitCondition(healthcode.VolumeBackupFailed, s.Node1, health.OK)
 }

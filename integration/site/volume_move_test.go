@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/status/alarm"
 )
 
@@ -44,12 +45,12 @@ func TestVolumeMove_ThereAndBackLosesNoWrite(t *testing.T) {
 
 	s.Logf("the old copies leave no space for a restore on node2, until they are deleted as advised")
 	s.Node2.Run(runUnit)
-	s.Node2.AwaitCondition(health.VolumeRestoreUnready, "node2", health.Failing)
-	aside := s.Node2.AwaitCondition(health.VolumeSetAside, "node2", health.Failing)
+	s.Node2.AwaitCondition(healthcode.VolumeRestoreUnready, "node2", health.Failing)
+	aside := s.Node2.AwaitCondition(healthcode.VolumeSetAside, "node2", health.Failing)
 	s.Node2.Run("shimctl status; shimctl volumes")
 	s.Node2.Run(strings.Join(s.advisedOn(s.Node2, strings.Join(aside.Remedy, "\n")), "\n") + "\n" + runUnit)
-	s.Node2.AwaitCondition(health.VolumeSetAside, "node2", health.OK)
-	s.Node2.AwaitCondition(health.VolumeRestoreUnready, "node2", health.OK)
+	s.Node2.AwaitCondition(healthcode.VolumeSetAside, "node2", health.OK)
+	s.Node2.AwaitCondition(healthcode.VolumeRestoreUnready, "node2", health.OK)
 
 	s.awaitHealthy()
 	if m := s.inbox.last(alarm.Workloads); m.Text != "" {
@@ -90,12 +91,12 @@ func TestVolumeMove_RunsUnwatched(t *testing.T) {
 
 	s.Logf("a move is killed, and then its target is lost")
 	s.Node2.Run(fmt.Sprintf(killRestore, "shimctl volumes move default/index --yes", "the last changes", 0.0), "Lost")
-	s.awaitAlarm("wrong", health.PodsPending, "on node2: sudo shimctl volumes move default/")
+	s.awaitAlarm("wrong", healthcode.PodsPending, "on node2: sudo shimctl volumes move default/")
 	refuses(t, s.Node1, "shimctl wait --for healthy --timeout 2s", "default/scanner to node2 was interrupted")
 
 	s.Node2.PowerOff()
-	s.Node1.AwaitCondition(health.PodsPinned, "", health.Failing) // books
-	down := s.Node1.AwaitCondition(health.PodsPending, "", health.Failing)
+	s.Node1.AwaitCondition(healthcode.PodsPinned, "", health.Failing) // books
+	down := s.Node1.AwaitCondition(healthcode.PodsPending, "", health.Failing)
 	s.Node1.Try("shimctl status")
 	s.Node1.Run(answer("restart pods", s.advisedOn(s.Node1, strings.Join(down.Remedy, "\n"))[0]), "Moved")
 
@@ -191,13 +192,13 @@ func TestVolumeRestore_FollowsTheAlarm(t *testing.T) {
 	backedUp := time.Now()
 	s.Node1.Run(setUpVolumes + "; " + runUnit)
 	s.Node2.Run(runUnit)
-	s.Node2.AwaitCondition(health.VolumeRestoreUnready, "node2", health.Failing)
+	s.Node2.AwaitCondition(healthcode.VolumeRestoreUnready, "node2", health.Failing)
 
 	s.Node1.PowerOff()
 	time.Sleep(5 * time.Minute) // the alarm's grace period
-	s.awaitAlarm("wrong", health.PodsPinned, "volumes restore")
+	s.awaitAlarm("wrong", healthcode.PodsPinned, "volumes restore")
 	s.Node2.Run(hasOnePod("vault", s.Node1))
-	s.requireAlarmStays(s.Node2, health.PodsPinned)
+	s.requireAlarmStays(s.Node2, healthcode.PodsPinned)
 
 	m := s.inbox.last(alarm.Workloads)
 	s.must(contains(m.Text, []string{"default/vault", "default/books", "default/scanner", "min ago"}))
@@ -223,7 +224,7 @@ func TestVolumeRestore_FollowsTheAlarm(t *testing.T) {
 
 	s.PowerOn(s.Node1)
 	s.AwaitNodes(s.Node1)
-	s.Node2.AwaitCondition(health.VolumeSetAside, "node1", health.Failing)
+	s.Node2.AwaitCondition(healthcode.VolumeSetAside, "node1", health.Failing)
 	s.await("an alarm reports the restore", func() string {
 		time.Sleep(retryEvery)
 		s.inbox.mu.Lock()

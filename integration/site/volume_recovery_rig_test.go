@@ -6,7 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/health"
+	"kineshim/internal/health/appstatus"
+	"kineshim/internal/health/healthcode"
 	"kineshim/status/alarm"
 )
 
@@ -25,7 +26,7 @@ func (s *Site) optIn(claims ...string) {
 
 	s.Node2.Run(runUnit)
 	for _, claim := range claims {
-		s.Node1.Until(page.Command("shimctl workloads")+" | grep "+claim, health.Recovers)
+		s.Node1.Until(page.Command("shimctl workloads")+" | grep "+claim, appstatus.Recovers)
 	}
 }
 
@@ -91,7 +92,7 @@ func (s *bank) requireNothingLost() {
 	s.requireReceipts(s.Node1, "1 2")
 
 	s.Node2.Run("! find /var/lib/rancher -name bank.db | grep .")
-	if m := s.inbox.last(alarm.LostWrites); strings.Contains(m.Text, string(health.VolumeRecovered)) {
+	if m := s.inbox.last(alarm.LostWrites); strings.Contains(m.Text, string(healthcode.VolumeRecovered)) {
 		s.t.Errorf("a false alarm: %s", m.Text)
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/status/alarm"
 )
 
@@ -147,7 +147,7 @@ func TestVolumeRecovery_SparesAPlannedPoweroff(t *testing.T) {
 	s.Node1.Run(detached + "--on-active=1 --timer-property=AccuracySec=1 poweroff")
 
 	time.Sleep(recoveryAfter + time.Minute)
-	s.awaitAlarm("wrong", health.PodsPinned, "isn't recovered automatically: node1 was shut down on purpose")
+	s.awaitAlarm("wrong", healthcode.PodsPinned, "isn't recovered automatically: node1 was shut down on purpose")
 	s.PowerOn(s.Node1)
 	s.requireNothingLost()
 }

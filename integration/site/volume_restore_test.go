@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 const (
@@ -25,7 +25,7 @@ func TestVolumeBackup_SurvivesTheLossOfAServer(t *testing.T) {
 
 	s.Node1.PowerOff()
 	restore := page.Command("--server node1")
-	s.Node2.Until("shimctl status || true", string(health.PodsPinned), restore)
+	s.Node2.Until("shimctl status || true", string(healthcode.PodsPinned), restore)
 	refuses(t, s.Node2, restore+" --yes", "shimctl node off node1")
 	s.Node2.Run("test ! -e " + s.vault.dir(s.Node2))
 	s.Node2.Run(answer("node1 is off", page.Command("node off")))

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"kineshim/integration/lab/testnet"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 const ledgerPort = 30084
@@ -122,7 +122,7 @@ func TestVolumes_MoveWithOneWriterAndAGoodCopy(t *testing.T) {
 	good := holder()
 	stale := s.other(good)
 	s.setCopy(stale, "2026-01-02T00:00:00Z")
-	good.Until("shimctl status", string(health.VolumeDegraded))
+	good.Until("shimctl status", string(healthcode.VolumeDegraded))
 	good.Run("shimctl wait && ! shimctl wait --for healthy --timeout 1s && shimctl workloads --wide",
 		"has no good copy")
 	if out, code := good.Try("shimctl maintenance start"); code != 5 || !strings.Contains(out, "--ignore-volumes") {

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 const (
@@ -36,8 +36,8 @@ func TestVolumeRecovery_OfAServerThatNeverReturnsFromTheWindow(t *testing.T) {
 		t.Error("the status says that a server which is off is backing up")
 	}
 
-	time.Sleep(time.Until(down.Add(health.PodsPinned.Check().Grace)))
-	s.awaitAlarm("wrong", health.PodsPinned, promise)
+	time.Sleep(time.Until(down.Add(healthcode.Lookup(healthcode.PodsPinned).Grace)))
+	s.awaitAlarm("wrong", healthcode.PodsPinned, promise)
 
 	time.Sleep(time.Until(down.Add(afterReboot - lastUnitsStop)))
 	s.Node2.Run("shimctl status || true; ! find /var/lib/rancher -name bank.db | grep .")

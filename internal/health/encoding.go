@@ -1,7 +1,9 @@
 package health
 
 import (
+	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"slices"
 	"strings"
 	"unicode"
@@ -10,17 +12,17 @@ import (
 )
 
 // These limit what another member can add to a report.
-const maxConditions, maxLines, maxLineBytes, maxApplications = 200, 10, 1000, 100
+const maxConditions, maxLines, maxLineBytes = 200, 10, 1000
 
-// MaxUpdates limits Condition.Updates.
-const MaxUpdates = 100
+// MaxItems limits a condition's applications, its fields, and each list in a field.
+const MaxItems = 100
 
 // Encode returns what a member tells the others: its own observations. What it has from them counts as
 // unknown, so that no result can circulate.
 func (r Report) Encode(self string) []byte {
 	own := make(Report, len(r))
 	for i, c := range r {
-		c.Applications = c.Applications[:min(len(c.Applications), maxApplications)]
+		c.Applications = c.Applications[:min(len(c.Applications), MaxItems)]
 		if own[i] = c; c.Observer != self {
 			own[i] = Condition{Code: c.Code, Subject: c.Subject, Status: Unknown, Impact: c.Impact}
 		}
@@ -42,23 +44,55 @@ func (r Report) Sanitized() Report {
 	r = slices.Clone(r[:min(len(r), maxConditions)])
 	for i, c := range r {
 		c.Code, c.Subject, c.Impact = Code(oneLine(string(c.Code))), oneLine(c.Subject), Impact(oneLine(string(c.Impact)))
-		c.Summary, c.CallsFrom = oneLine(c.Summary), oneLine(c.CallsFrom)
+		c.Summary = oneLine(c.Summary)
 		c.Details, c.Remedy = shownLines(c.Details), shownLines(c.Remedy)
-		c.Applications = oneLineEach(c.Applications, maxApplications)
-		c.Defers, c.Runs = oneLineEach(c.Defers, maxLines), oneLineEach(c.Runs, maxLines)
-		c.Suspends = c.Suspends[:min(len(c.Suspends), maxConditions)] // they are only compared, never shown
-		c.Updates = oneLineEach(c.Updates, MaxUpdates)
-		c.Restores = slices.Clone(c.Restores[:min(len(c.Restores), MaxRestores)])
-		for j := range c.Restores {
-			c.Restores[j].Claim = oneLine(c.Restores[j].Claim)
-		}
-		c.Recoveries = slices.Clone(c.Recoveries[:min(len(c.Recoveries), maxApplications)])
-		for j, one := range c.Recoveries {
-			c.Recoveries[j] = Recovery{oneLine(one.Application), oneLine(one.Obstacle), one.AfterReboot, oneLine(one.Remark)}
-		}
+		c.Fallbacks = oneLineEach(c.Fallbacks, maxLines)
+		c.Applications = oneLineEach(c.Applications, MaxItems)
+		c.Fields = sanitizedFields(c.Fields)
 		r[i] = c
 	}
 	return r
+}
+
+// sanitizedFields applies the same limits to values of any type, including those of a later release.
+func sanitizedFields(fields map[string]jsontext.Value) map[string]jsontext.Value {
+	if len(fields) == 0 || len(fields) > MaxItems {
+		return nil
+	}
+
+	clean := map[string]jsontext.Value{}
+	for name, value := range fields {
+		var out bytes.Buffer
+		err := copySanitized(jsontext.NewEncoder(&out), jsontext.NewDecoder(bytes.NewReader(value)))
+		if err == nil && name == oneLine(name) {
+			clean[name] = bytes.TrimSpace(out.Bytes())
+		}
+	}
+	return clean
+}
+
+// copySanitized copies one JSON value.
+func copySanitized(to *jsontext.Encoder, from *jsontext.Decoder) error {
+	for {
+		kind, length := from.StackIndex(from.StackDepth())
+		if kind == '[' && length >= MaxItems && from.PeekKind() != ']' {
+			if err := from.SkipValue(); err != nil {
+				return err
+			}
+			continue
+		}
+
+		token, err := from.ReadToken()
+		if err != nil {
+			return err
+		}
+		if token.Kind() == '"' {
+			token = jsontext.String(oneLine(token.String()))
+		}
+		if err := to.WriteToken(token); err != nil || from.StackDepth() == 0 {
+			return err
+		}
+	}
 }
 
 // shownLines is oneLineEach for a list that people read.

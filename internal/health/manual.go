@@ -9,8 +9,8 @@ import (
 // Manual is the directory that contains the manual's docs/. It is empty if the manual isn't installed.
 type Manual string
 
-// codesPage lists the codes. The links in a Check are relative to it.
-const codesPage = "docs/recover/troubleshooting.md"
+// CodesPage lists the codes. The links in their explanations are relative to it.
+const CodesPage = "docs/recover/troubleshooting.md"
 
 // InstalledManual finds the manual of the running program.
 func InstalledManual() Manual {
@@ -31,7 +31,7 @@ func ManualOf(program string) Manual {
 
 	prefix := filepath.Dir(filepath.Dir(program))
 	for _, dir := range []string{filepath.Join(prefix, "share/doc", packageName), prefix} {
-		if _, err := os.Stat(filepath.Join(dir, codesPage)); err == nil {
+		if _, err := os.Stat(filepath.Join(dir, CodesPage)); err == nil {
 			return Manual(dir)
 		}
 	}

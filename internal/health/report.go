@@ -16,7 +16,7 @@ func (r Report) Get(code Code, subject string) Condition {
 			return r[i]
 		}
 	}
-	return Unsure(code, subject, "")
+	return Unsure(code, subject, nil)
 }
 
 // Where returns the conditions for which keep is true.
@@ -55,46 +55,14 @@ func (r Report) Available() bool {
 	return r.Serving() && !r.Get(DatastoreUnavailable, "").Unsupported && !r.Get(WritesStalled, "").Fails()
 }
 
-// SiteUnreachable reports whether it is from a remote witness that hears no server.
-func (r Report) SiteUnreachable() bool { return r.Get(DatastoreUnavailable, "").SiteUnreachable }
-
 // Armed reports whether an automatic failover is known to be possible.
 func (r Report) Armed() bool { return r.Get(FailoverNotArmed, "").Status == OK }
-
-// Headline returns the worst present impact with its root cause, and the state of failover.
-func (r Report) Headline() string {
-	headline := r.datastoreHeadline()
-
-	// For its clients, a missing virtual address is an outage, whatever else is wrong.
-	for _, c := range r {
-		if c.Code == AddressNotHeld && c.Fails() && !strings.Contains(headline, c.Summary) {
-			headline += " " + c.Summary
-		}
-	}
-	return headline
-}
-
-func (r Report) datastoreHeadline() string {
-	if c := r.Get(DatastoreUnavailable, ""); c.Status != OK {
-		return cmp.Or(c.Summary, "The state of the datastore is unknown.")
-	}
-	failover := cmp.Or(r.Get(FailoverNotArmed, "").Summary, "It is unknown whether failover is armed.")
-	switch worst := r.Worst(); {
-	case worst == Unavailable:
-		return r.Problems()[0].Summary
-	case worst == ApplicationsDown:
-		return r.Problems()[0].Summary + " " + failover
-	case worst != "" && r.Armed():
-		return failover + " Needs attention: " + r.Problems()[0].Summary
-	}
-	return failover
-}
 
 // Why returns the details of an outage, and why failover isn't armed.
 func (r Report) Why() (lines []string) {
 	for _, c := range r {
 		if c.Fails() && c.Impact.Rank() >= NotArmed.Rank() {
-			lines = union(lines, c.Details)
+			lines = Union(lines, c.Details)
 		}
 	}
 	return lines
@@ -104,7 +72,7 @@ func (r Report) Why() (lines []string) {
 func (r Report) Warnings() (lines []string) {
 	for _, c := range r {
 		if c.Fails() && c.Impact.Rank() == Attention.Rank() {
-			lines = union(lines, c.Lines())
+			lines = Union(lines, c.Lines())
 		}
 	}
 	return lines
@@ -150,7 +118,7 @@ func (c Condition) Lines() []string {
 // Do returns the remedies of all problems.
 func (r Report) Do() (lines []string) {
 	for _, c := range r.Problems() {
-		lines = union(lines, c.Remedy)
+		lines = Union(lines, c.Remedy)
 	}
 	return lines
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 const (
@@ -43,7 +44,7 @@ func (c *Check) Record(now health.Report) health.Report {
 	}
 
 	c.settled = !slices.ContainsFunc(open, func(one health.Condition) bool {
-		sparing := c.Sparing || one.Code.Check().Impact == health.Notice // a notice may last for weeks
+		sparing := c.Sparing || healthcode.Lookup(one.Code).Impact == health.Notice // a notice may last for weeks
 		return !one.Fails() || !sparing
 	})
 	return now

@@ -29,6 +29,8 @@ type Daemon struct {
 	Timeout time.Duration
 	// Explain translates the error of a request to a socket for operators.
 	Explain func(socket string, err error) error
+	// Say words the conditions that are submitted, because parameters don't cross the socket.
+	Say func(health.Report) health.Report
 	// Dial opens another connection.
 	Dial Dialer
 }
@@ -81,7 +83,7 @@ func (d *Daemon) Refresh(ctx context.Context) error {
 // Submit hands conditions to the daemon, which sets their subject. They become unknown after validFor.
 func (d *Daemon) Submit(ctx context.Context, validFor time.Duration, all ...health.Condition) error {
 	request := &proto.SubmitConditionsRequest{
-		Conditions: proto.Conditions(health.Report(all).Sanitized()),
+		Conditions: proto.Conditions(d.Say(all).Sanitized()),
 		ValidMs:    validFor.Milliseconds(),
 	}
 

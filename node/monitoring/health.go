@@ -8,6 +8,7 @@ import (
 
 	"kineshim/backup"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/process/optional"
 	pb "kineshim/proto"
 	"kineshim/status/checks"
@@ -68,19 +69,19 @@ func (n *Node) report(st *pb.StatusResponse, b *pb.BackupStatus) health.Report {
 func (n *Node) agentConditions(st *pb.StatusResponse, now time.Time) (agent, datastore []health.Condition) {
 	self := n.Config.Name
 	unknown := func(why string) health.Report {
-		return health.Report{health.Unsure(health.DatastoreUnavailable, "", why)}
+		return health.Report{health.Unsure(health.DatastoreUnavailable, "", nil).Say("%s", why)}
 	}
 
 	switch {
 	case n.sinceDecided(n.Agent.Metrics()) > monitor.MaxDecisionAge:
-		stalled := health.Fail(health.AgentStalled, self, "kineshim on %s is hung.", self).
+		stalled := health.Fail(healthcode.AgentStalled, self, nil).Say("kineshim on %s is hung.", self).
 			Because("kineshim on " + self + " has stopped making decisions").
 			Do(fmt.Sprintf("check the load and the disk of %s. If it stays hung: systemctl restart kineshim", self))
 		return health.Report{stalled}, unknown("kineshim on " + self + " is hung, so the datastore's state is unknown.")
 	case st == nil:
 		return nil, unknown("kineshim is starting.")
 	}
-	return health.Report{health.Pass(health.AgentStalled, self)}, checks.Datastore(st, now)
+	return health.Report{health.Pass(healthcode.AgentStalled, self)}, checks.Datastore(st, now)
 }
 
 func (n *Node) memoryConditions() health.Report {

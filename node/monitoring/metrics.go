@@ -7,6 +7,7 @@ import (
 	"kineshim/failover/decide"
 	"kineshim/failover/report"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/pki"
 	"kineshim/internal/process/optional"
 	"kineshim/internal/version"
@@ -122,7 +123,7 @@ func (n *Node) Sample() nodemetrics.Sample {
 func addAgentMetrics(s *nodemetrics.Sample, v *report.Metrics) {
 	s.Armed, s.Synchronous = s.Report.Armed(), v.Status.Synchronous
 	s.WritesStalled = s.Report.Get(health.WritesStalled, "").Fails()
-	s.LostWrites = s.Report.Get(health.WritesLost, s.Node).Fails()
+	s.LostWrites = s.Report.Get(healthcode.WritesLost, s.Node).Fails()
 	if standby := v.Status.Member(v.Status.OtherData(v.Status.Primary)); standby.GetReachable() {
 		s.TakeoverBlocked = map[string]bool{}
 		for _, need := range report.Needs {

@@ -4,9 +4,10 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/health"
+	"kineshim/internal/health/appstatus"
 	pb "kineshim/proto"
 	"kineshim/status/checks"
+	"kineshim/status/collector"
 	"kineshim/status/statuspage"
 	"kineshim/status/statuspage/pagetest"
 	"kineshim/status/statustext"
@@ -81,10 +82,10 @@ func TestClusterView_NoPartContradictsAnother(t *testing.T) {
 	checker := pagetest.New(t)
 	for _, w := range worlds() {
 		st := w.status()
-		r := (&health.Collector{Self: w.self}).Collect(time.Now(), checks.Datastore(st, time.Now()), checks.Members(st))
+		r := (&collector.Collector{Self: w.self}).Collect(time.Now(), checks.Datastore(st, time.Now()), checks.Members(st))
 
 		c := clusterView(st)
-		c.Show(r, statustext.Facts(st, nil, health.Applications{}))
+		c.Show(r, statustext.Facts(st, nil, appstatus.Applications{}))
 		history := c.ShowHistory(r, statuspage.Past{}, time.Now())
 		checker.Check(w, c, history)
 

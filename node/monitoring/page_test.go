@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/health"
+	"kineshim/internal/health/appstatus"
 	"kineshim/kineshim/native"
 	pb "kineshim/proto"
 	"kineshim/status/checks/checkstest"
@@ -26,7 +26,7 @@ func TestClusterView_HidesStaleState(t *testing.T) {
 		},
 	}
 	c := clusterView(st)
-	c.Show(checkstest.Report(st), statustext.Facts(st, nil, health.Applications{}))
+	c.Show(checkstest.Report(st), statustext.Facts(st, nil, appstatus.Applications{}))
 	if a := c.Machines[0]; a.State != statuspage.Bad || a.Role != "no contact" || len(a.Facts) != 1 {
 		t.Errorf("%+v", a)
 	}

@@ -11,6 +11,8 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/health"
+	"kineshim/internal/health/appstatus"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/process/optional"
 	"kineshim/internal/record"
 	"kineshim/internal/version"
@@ -34,14 +36,14 @@ var partDescriptions = []struct {
 	{"alarms", "sends no alarms or heartbeats, and no other member sends those about its disk, " +
 		"data and certificates", nil},
 	{"backup", "makes and verifies no backups. While it is the primary, the other server " +
-		"only uploads the datastore's changes, and no snapshots or dumps of databases", health.BackupCodes()},
+		"only uploads the datastore's changes, and no snapshots or dumps of databases", healthcode.BackupCodes()},
 	{"workloads", "doesn't watch or move pods, use power switches, or drain itself before a shutdown",
-		health.WorkloadsCodes()},
+		healthcode.WorkloadsCodes()},
 	{"package-check", "doesn't notice missing packages, or that PostgreSQL needs a restart",
-		[]health.Code{health.PackageMissing, health.RestartNeeded, health.ExtensionOutdated}},
-	{"firewall-check", "doesn't compare the servers' open ports", []health.Code{health.PortBlocked}},
+		[]health.Code{healthcode.PackageMissing, healthcode.RestartNeeded, healthcode.ExtensionOutdated}},
+	{"firewall-check", "doesn't compare the servers' open ports", []health.Code{healthcode.PortBlocked}},
 	{"route-check", "doesn't check its routes to the other members",
-		[]health.Code{health.RouteThroughMember, health.RouteThroughTunnel}},
+		[]health.Code{healthcode.RouteThroughMember, healthcode.RouteThroughTunnel}},
 }
 
 func partNames() (names []string) {
@@ -80,16 +82,16 @@ func partsSituation(rec *record.Record, other string, report health.Report) opti
 		return optional.Situation{Role: optional.Solo}
 	}
 
-	c := report.Get(health.PartLeftOut, other)
+	c := report.Get(healthcode.PartLeftOut, other)
 	if c.Status == health.OK {
-		c.Runs = partNames()
+		c = c.With(healthcode.Runs, partNames())
 	}
-	return optional.Situation{Role: optional.PairedPrimary, StandbyRuns: c.Runs}
+	return optional.Situation{Role: optional.PairedPrimary, StandbyRuns: c.Get(healthcode.Runs)}
 }
 
 // condition keeps failing during a retry, so that each retry doesn't resolve the alarm and send it again.
 func (p *Parts) condition(self, dataDir string) health.Condition {
-	c := health.Fail(health.PartLeftOut, self, "A part of kineshim on %s has crashed repeatedly.", self).
+	c := health.Fail(healthcode.PartLeftOut, self, nil).Say("A part of kineshim on %s has crashed repeatedly.", self).
 		Do("on " + self + ", run sudo shimctl report, and attach the archive to a bug report")
 
 	for _, d := range partDescriptions {
@@ -99,7 +101,7 @@ func (p *Parts) condition(self, dataDir string) health.Condition {
 			c.Summary = fmt.Sprintf("kineshim on %s has crashed repeatedly, perhaps because of an optional part.", self)
 		}
 		if state != optional.LeftOut {
-			c.Runs = append(c.Runs, d.name)
+			c = c.Add(healthcode.Runs, d.name)
 		}
 
 		switch state {
@@ -108,7 +110,7 @@ func (p *Parts) condition(self, dataDir string) health.Condition {
 			c = c.Because(fmt.Sprintf("%s runs without the part %q %s, so it %s", self, d.name, part.Until(), d.effect)).
 				Do(fmt.Sprintf("undo the change that has triggered it, if any. The standby retries a part before the "+
 					"primary does. To retry at once, on %s: sudo rm %s && sudo systemctl restart kineshim", self, history))
-			c.Suspends = append(c.Suspends, d.codes...)
+			c = c.Add(healthcode.Suspends, d.codes...)
 		case optional.Retrying:
 			c = c.Because(fmt.Sprintf("%s is retrying the part %q; this warning ends once that has run for %d minutes",
 				self, d.name, optional.StableAfter/time.Minute))
@@ -142,7 +144,7 @@ func (n *Node) backupStatus() (status *pb.BackupStatus) {
 	return &pb.BackupStatus{Destination: to, Unlisted: true, Error: n.Parts.Backup.Refusal()}
 }
 
-func (n *Node) applications() (all health.Applications) {
+func (n *Node) applications() (all appstatus.Applications) {
 	if n.Parts.Workloads.Do(func() { all = n.Workloads.Applications() }) {
 		return all
 	}
@@ -150,8 +152,8 @@ func (n *Node) applications() (all health.Applications) {
 }
 
 // unwatchedApplications has the power switches, which the other server may still use during a reboot.
-func unwatchedApplications(cfg config.Node) health.Applications {
-	return health.Applications{
+func unwatchedApplications(cfg config.Node) appstatus.Applications {
+	return appstatus.Applications{
 		Watched: true, Unknown: cfg.Name + " runs without the part that watches them",
 		PowerSwitches: slices.Sorted(maps.Keys(cfg.Workloads.Fence)),
 	}

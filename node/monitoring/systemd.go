@@ -7,6 +7,7 @@ import (
 
 	"kineshim/internal/process/service"
 	"kineshim/internal/timers"
+	"kineshim/status/words"
 )
 
 const (
@@ -69,7 +70,7 @@ func (n *Node) ReportStatus(ctx context.Context, systemd *service.Notifier) erro
 		if why := n.Agent.State().Requests.StopDelayedBy; why != "" {
 			systemd.Status("still serving, and waiting for the standby before stopping: " + why)
 		} else {
-			systemd.Status(n.Alarms.Health.Recent(n.Report).Headline())
+			systemd.Status(words.Headline(n.Alarms.Health.Recent(n.Report)))
 		}
 		select {
 		case <-t.C:

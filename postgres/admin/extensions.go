@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/postgres"
 	"kineshim/postgres/pgpackages"
 	"kineshim/postgres/pgsession"
@@ -148,7 +148,7 @@ func (ad *Admin) ensureExtension(ctx context.Context, database, user string, pla
 		case err == nil:
 		case ad.conf.AwaitsPreload(e.Name):
 			return fmt.Errorf("the extension %s %s: first restart kineshim, as shimctl status shows (%w)",
-				e.Name, health.PhraseNotPreloaded, err)
+				e.Name, healthcode.PhraseNotPreloaded, err)
 		case isRejection(err):
 			return fmt.Errorf("%w: %w", RejectedExtension{Database: database, Entry: plan.entry}, err)
 		default:

@@ -6,7 +6,7 @@ import (
 	"os"
 	"time"
 
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/rootjob"
 	"kineshim/restarts"
 )
@@ -24,7 +24,7 @@ const (
 func (s *Server) Job() (rootjob.Job, error) {
 	s.bootID = os.Getenv("BOOT_ID")
 	if s.bootID == "" { // the unit also ensures that only one job runs
-		return rootjob.Job{}, errors.New("--scheduled is for systemd: run sudo systemctl start " + health.RestartUnit)
+		return rootjob.Job{}, errors.New("--scheduled is for systemd: run sudo systemctl start " + healthcode.RestartUnit)
 	}
 
 	job := &restarts.Job{StateFile: restarts.StateFile, Backup: restarts.RebootBackup{Run: s.backUpOptedIn}}

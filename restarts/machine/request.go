@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/process/service"
 	"kineshim/internal/timers"
 	"kineshim/restarts"
@@ -25,9 +26,9 @@ func RequireJob(ctx context.Context) error {
 	if os.Geteuid() != 0 {
 		return errors.New("this command needs root: run it with sudo")
 	}
-	if !service.UnitKnown(ctx, health.RestartUnit) {
+	if !service.UnitKnown(ctx, healthcode.RestartUnit) {
 		return fmt.Errorf("systemd has no %s.service: install the package, or restart each server yourself, "+
-			"with shimctl wait before each", health.RestartUnit)
+			"with shimctl wait before each", healthcode.RestartUnit)
 	}
 	return nil
 }

@@ -9,13 +9,14 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/rootjob"
 	"kineshim/proto"
 	"kineshim/restarts"
 )
 
 func TestAwaitHealthy_DuringOutage(t *testing.T) {
-	lost := health.Failover("a", "b", false).Because("b is unreachable")
+	lost := healthcode.Failover("a", "b", false).Because("b is unreachable")
 	lost.Impact = health.NotArmed
 	lost.Age = time.Minute
 	s := Server{

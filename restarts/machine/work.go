@@ -14,6 +14,7 @@ import (
 	"kineshim/internal/cli/textinput"
 	"kineshim/internal/config"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/pki/clientcerts"
 	"kineshim/internal/version"
 	"kineshim/restarts"
@@ -35,8 +36,8 @@ type Renewals struct {
 }
 
 func (s *Server) Work(ctx context.Context, deadline time.Time) (w restarts.Work, _ error) {
-	restart := checks.Report(s.Status).Get(health.RestartNeeded, s.Self())
-	isChecked := !restart.Unsupported && restart.ImpliedBy != health.PartLeftOut
+	restart := checks.Report(s.Status).Get(healthcode.RestartNeeded, s.Self())
+	isChecked := !restart.Unsupported && restart.ImpliedBy != healthcode.PartLeftOut
 	if restart.Status == health.Unknown && isChecked {
 		return w, errors.New("it is unknown whether PostgreSQL or k3s needs a restart")
 	}
@@ -58,10 +59,10 @@ func (s *Server) Work(ctx context.Context, deadline time.Time) (w restarts.Work,
 	_, k3sHasOldCA := trust.Services[clientcerts.K3sService]
 
 	if k3sHasOldCA || !clientsNeedRestart { // only an operator can restart other clients
-		w.Cures = []health.Code{health.RestartNeeded}
+		w.Cures = []health.Code{healthcode.RestartNeeded}
 	}
 	if !renewals.NeedOperator {
-		w.Cures = append(w.Cures, health.RenewalDue)
+		w.Cures = append(w.Cures, healthcode.RenewalDue)
 	}
 
 	_, err = os.Stat(filepath.Join(s.Root, RebootRequiredFile))

@@ -9,6 +9,7 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/pki"
 	"kineshim/internal/pki/clientcerts"
 	"kineshim/internal/version"
@@ -32,7 +33,7 @@ func TestServer_WorkRestartsWhatNeedsIt(t *testing.T) {
 	} {
 		s := newServer(t, new(journals))
 		s.Status.Version = version.Version
-		s.Status.Conditions = proto.Conditions(health.Report{health.Restart(s.Status.GetNode(), []string{"load it"})})
+		s.Status.Conditions = proto.Conditions(health.Report{healthcode.Restart(s.Status.GetNode(), []string{"load it"})})
 		k3stest.WriteFiles(t, s.Root, map[string]string{
 			config.DefaultNodeFile: "node: a\ndata_dir: /data\n" + config.RefusePlainText,
 		})
@@ -41,7 +42,7 @@ func TestServer_WorkRestartsWhatNeedsIt(t *testing.T) {
 		must(t, dir.SaveTrust(c.trust))
 
 		w, err := s.Work(t.Context(), time.Now())
-		defersAlarm := slices.Contains(w.Cures, health.RestartNeeded)
+		defersAlarm := slices.Contains(w.Cures, healthcode.RestartNeeded)
 		if err != nil || w.Action != c.want || defersAlarm != (c.want != "") {
 			t.Errorf("%s: Work() = %+v, %v; want the action %q", name, w, err, c.want)
 		}

@@ -6,10 +6,11 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 func recoveredOn(server string, claims ...string) health.Condition {
-	c := health.Fail(health.VolumeRecovered, server, "%s has recovered applications.", server)
+	c := health.Fail(healthcode.VolumeRecovered, server, nil).Say("%s has recovered applications.", server)
 	for _, claim := range claims {
 		c = c.Because(claim + " lacks its changes")
 	}
@@ -47,7 +48,7 @@ func TestNotifier_RepeatsNoRecovery(t *testing.T) {
 	w.expect("a lost_writes wrong")
 
 	w.revive("a")
-	w.observe(time.Minute, health.Unsure(health.VolumeRecovered, "a", ""))
+	w.observe(time.Minute, health.Unsure(healthcode.VolumeRecovered, "a", nil))
 	w.observe(time.Minute, both)
 	w.observe(time.Minute, recoveredOn("a", "shop/vault")) // the earlier one is a day old
 	w.expect()
@@ -67,10 +68,10 @@ func TestNotifier_ReportsARecoveryFromWhileItWasStopped(t *testing.T) {
 }
 
 func lapsedOnB(obstacle string, applications ...string) health.Condition {
-	c := health.Fail(health.VolumeRecoveryLapsed, "b", "b can't recover an application.")
+	c := health.Fail(healthcode.VolumeRecoveryLapsed, "b", nil).Say("b can't recover an application.")
 	for _, name := range applications {
 		c = c.Because(name + ": " + obstacle)
-		c.Recoveries = append(c.Recoveries, health.Recovery{Application: name, Obstacle: obstacle})
+		c = c.Add(healthcode.Recoveries, healthcode.Recovery{Application: name, Obstacle: obstacle})
 	}
 	return c
 }
@@ -96,7 +97,7 @@ func TestNotifier_ReportsAFailingBackupDuringALapse(t *testing.T) {
 	lapse := lapsedOnB("an image is missing", "shop/wiki")
 	w.observe(2*time.Minute, lapse)
 
-	w.observe(2*time.Minute, lapse, health.Fail(health.BackupDamaged, "", "The backup is damaged."))
+	w.observe(2*time.Minute, lapse, health.Fail(healthcode.BackupDamaged, "", nil).Say("The backup is damaged."))
 	w.expect("a backup wrong", "a backup wrong")
 	w.expectText("The backup is damaged.")
 }

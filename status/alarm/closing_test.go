@@ -9,10 +9,11 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 func down(code health.Code, applications ...string) health.Condition {
-	c := health.Fail(code, "", "APPLICATIONS ARE DOWN").Do("look")
+	c := health.Fail(code, "", nil).Say("APPLICATIONS ARE DOWN").Do("look")
 	c.Applications = applications
 	return c
 }
@@ -40,9 +41,9 @@ func TestClosing_TellsThePowerCut(t *testing.T) {
 		cut := w.now
 		w.kill("b")
 		w.observe(10*time.Second, podsUnknown)
-		w.observe(10*time.Second, down(health.PodsWaiting, "shop/db", "shop/till"))
-		w.observe(10*time.Second, down(health.PodsPending, "shop/db", "shop/till"), poweredOff)
-		w.observe(30*time.Second, down(health.PodsPending, "shop/db"), poweredOff)
+		w.observe(10*time.Second, down(healthcode.PodsWaiting, "shop/db", "shop/till"))
+		w.observe(10*time.Second, down(healthcode.PodsPending, "shop/db", "shop/till"), poweredOff)
+		w.observe(30*time.Second, down(healthcode.PodsPending, "shop/db"), poweredOff)
 		w.observe(time.Minute, poweredOff)
 		w.revive("b")
 		w.observe(time.Minute)
@@ -82,10 +83,10 @@ func TestClosing_SenderIsGone(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			w := newWorld(t, "abw")
 			c.prepare(w.members["a"])
-			w.observe(time.Minute, health.Fail(health.BackupBehind, "", "behind"))
+			w.observe(time.Minute, health.Fail(healthcode.BackupBehind, "", nil).Say("behind"))
 			w.kill("a")
 			w.revive("b")
-			w.observe(2*time.Minute, health.Unsure(health.BackupBehind, "", ""))
+			w.observe(2*time.Minute, health.Unsure(healthcode.BackupBehind, "", nil))
 			w.expect("a backup wrong", "b failed_over news")
 			w.observe(2 * time.Minute)
 			w.expect("b backup well")
@@ -112,7 +113,7 @@ func TestClosing_ReplacedDisk(t *testing.T) {
 
 func TestClosing_OutageEndsWhileServerStaysOff(t *testing.T) {
 	w := newWorld(t, "a")
-	notReady := health.Fail(health.NodeNotReady, "b", "not Ready")
+	notReady := health.Fail(healthcode.NodeNotReady, "b", nil).Say("not Ready")
 	w.observe(3*time.Minute, podsDown, notReady)
 	w.kill("b")
 	w.observe(time.Minute, notReady)
@@ -124,7 +125,7 @@ func TestClosing_OutageEndsWhileServerStaysOff(t *testing.T) {
 func TestClosing_NamesProblemWithinItsGrace(t *testing.T) {
 	w := newWorld(t, "a")
 	w.observe(time.Minute, podsDown)
-	w.observe(time.Minute, health.Fail(health.KubernetesUnreachable, "a", "k3s is down"))
+	w.observe(time.Minute, health.Fail(healthcode.KubernetesUnreachable, "a", nil).Say("k3s is down"))
 	if text := w.last().Text; strings.Contains(text, "No action") || !strings.Contains(text, "still open: k3s is down") {
 		t.Error(text)
 	}
@@ -149,7 +150,7 @@ func TestNotifier_FailoverWaitsForTheNewPrimary(t *testing.T) {
 	w.pass(20 * time.Second)
 	w.expect()
 	w.members["b"].serves = true
-	w.observe(10*time.Second, down(health.PodsPinned, "shop/db"))
+	w.observe(10*time.Second, down(healthcode.PodsPinned, "shop/db"))
 	w.expect("b failed_over news")
 	if text := w.last().Text; strings.Contains(text, "ARE DOWN") || !strings.Contains(text, "if that lasts: shop/db") {
 		t.Errorf("it announces an outage that may never be closed:\n%s", text)
@@ -200,9 +201,9 @@ func TestJournal_WaitsForTheClock(t *testing.T) {
 func TestClosing_LaterFaultDoesNotReplaceTheStory(t *testing.T) {
 	w := newWorld(t, "a")
 	w.pass(time.Minute)
-	db := down(health.PodsWaiting, "shop/db")
+	db := down(healthcode.PodsWaiting, "shop/db")
 	w.observe(15*time.Minute, db)
-	w.observe(time.Minute, db, health.Fail(health.KubernetesUnreachable, "a", "k3s is down"))
+	w.observe(time.Minute, db, health.Fail(healthcode.KubernetesUnreachable, "a", nil).Say("k3s is down"))
 	w.observe(time.Minute, db)
 	w.observe(time.Minute)
 	if m := w.last(); !slices.Contains(m.Story, "down: shop/db, for 17m0s") {
@@ -212,14 +213,14 @@ func TestClosing_LaterFaultDoesNotReplaceTheStory(t *testing.T) {
 
 func TestClosing_LeavesOtherProblemOfItsKindOpen(t *testing.T) {
 	w := newWorld(t, "ab")
-	w.members["a"].data = []health.Condition{health.Fail(health.BackupDamaged, "", "damaged")}
+	w.members["a"].data = []health.Condition{health.Fail(healthcode.BackupDamaged, "", nil).Say("damaged")}
 	w.pass(time.Minute)
 	w.kill("a")
-	unknown := health.Unsure(health.BackupDamaged, "", "")
-	w.observe(time.Minute, unknown, health.Fail(health.BackupBehind, "", "behind"))
+	unknown := health.Unsure(healthcode.BackupDamaged, "", nil)
+	w.observe(time.Minute, unknown, health.Fail(healthcode.BackupBehind, "", nil).Say("behind"))
 	w.observe(time.Minute, unknown)
 	w.observe(2 * time.Minute)
-	if m := w.last(); m.State != stateResolved || !slices.Contains(m.Codes, health.BackupDamaged) {
+	if m := w.last(); m.State != stateResolved || !slices.Contains(m.Codes, healthcode.BackupDamaged) {
 		t.Error(m.Text)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // damageWorld is a cluster in which b's data is undamaged. repair replaces it.
@@ -16,10 +17,10 @@ func damageWorld(t *testing.T) (w *world, b *simulated, repair func()) {
 	return w, b, func() { b.data = []health.Condition{repaired(w.now)} }
 }
 
-var damaged = health.Fail(health.DataDamaged, "b", "damaged").Do("wait", "check the disk")
+var damaged = health.Fail(healthcode.DataDamaged, "b", nil).Say("damaged").Do("wait", "check the disk")
 
 func repaired(at time.Time) health.Condition {
-	c := health.Fail(health.DataRepaired, "b", "repaired").Do("check the disk")
+	c := health.Fail(healthcode.DataRepaired, "b", nil).Say("repaired").Do("check the disk")
 	c.At = at
 	return c
 }
@@ -37,7 +38,7 @@ func TestDamage_ThenRepair(t *testing.T) {
 	b.data = append(b.data, damaged)
 	w.pass(10 * time.Second)
 	w.expect("b damage wrong")
-	b.data = []health.Condition{health.Unsure(health.DataDamaged, "b", "")} // it restarts, and clones
+	b.data = []health.Condition{health.Unsure(healthcode.DataDamaged, "b", nil)} // it restarts, and clones
 	w.revive("b")
 	w.pass(time.Minute)
 	w.expect()

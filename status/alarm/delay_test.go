@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // afterOutage returns a cluster that has been armed for 40 s, after an outage with a restore that
@@ -14,10 +15,10 @@ func afterOutage(t *testing.T) *world {
 	w := newWorld(t, "abw")
 	w.pass(time.Minute)
 	w.armed = false
-	w.observe(4*time.Minute+40*time.Second, down(health.PodsWaiting, "shop/db"))
+	w.observe(4*time.Minute+40*time.Second, down(healthcode.PodsWaiting, "shop/db"))
 
-	restored := health.Pass(health.PodsPinned, "")
-	restored.Restores = []health.Restore{{Claim: "shop/data", At: w.now.Add(-time.Minute), BackupAt: anyTime}}
+	restored := health.Pass(healthcode.PodsPinned, "")
+	restored = restored.With(healthcode.Restores, []healthcode.Restore{{Claim: "shop/data", At: w.now.Add(-time.Minute), BackupAt: anyTime}})
 	w.armed = true
 	w.observe(40*time.Second, restored)
 	w.expect("a workloads wrong", "a workloads well")
@@ -93,7 +94,7 @@ func TestDelay_OutageDoesNotPostponeOtherTime(t *testing.T) {
 			began := w.now
 			w.armed = false
 			w.pass(3 * time.Minute)
-			w.observe(time.Minute, down(health.PodsWaiting, "shop/db"))
+			w.observe(time.Minute, down(healthcode.PodsWaiting, "shop/db"))
 			after(w)
 
 			w.expect("a workloads wrong", "a workloads well", "a not_armed wrong")

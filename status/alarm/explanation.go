@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
+	"kineshim/status/words"
 )
 
 // Kinds returns every kind of alarm.
@@ -12,7 +14,7 @@ func Kinds() []Kind { return append(slices.Clone(kinds), Trial) }
 // Codes returns the checks that cause this kind of alarm.
 func (k Kind) Codes() []health.Code {
 	codes := []health.Code{}
-	for _, check := range health.Checks {
+	for _, check := range healthcode.Checks {
 		if Kind(check.Alarm) == k {
 			codes = append(codes, check.Code)
 		}
@@ -23,9 +25,9 @@ func (k Kind) Codes() []health.Code {
 	case siteUnreachable:
 		codes = append(codes, health.DatastoreUnavailable)
 	case NotArmed: // see hostKind
-		codes = append(codes, health.MemberExcluded)
+		codes = append(codes, healthcode.MemberExcluded)
 	case Damage:
-		codes = append(codes, health.DataRepaired)
+		codes = append(codes, healthcode.DataRepaired)
 	}
 
 	slices.Sort(codes)
@@ -33,7 +35,7 @@ func (k Kind) Codes() []health.Code {
 }
 
 // Explain returns what this kind of alarm means, with the paths of the manual m.
-func (k Kind) Explain(m health.Manual) health.Explanation {
+func (k Kind) Explain(m health.Manual) words.Explanation {
 	e := explanations[k]
 	e.Pages = slices.Clone(e.Pages)
 	for i, page := range e.Pages {
@@ -44,7 +46,7 @@ func (k Kind) Explain(m health.Manual) health.Explanation {
 
 const followMessage = "Follow the message's `do:` lines. Its `code:` lines name the problem."
 
-var explanations = map[Kind]health.Explanation{
+var explanations = map[Kind]words.Explanation{
 	NobodyServes: {
 		Meaning: "The datastore is unavailable, or its writes are stalled. From a remote witness, it may only mean " +
 			"that the site has lost its uplink.",

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // The kinds are read from the source, so that one which is missing from Kinds is noticed too.
@@ -40,7 +41,7 @@ func TestKinds_AllAreExplained(t *testing.T) {
 }
 
 func TestKind_ListsTheCodesThatCauseIt(t *testing.T) {
-	for _, check := range health.Checks {
+	for _, check := range healthcode.Checks {
 		forHost := hostKind(health.Condition{Code: check.Code, Subject: "witness"}, "witness")
 		for _, k := range []Kind{Kind(check.Alarm), forHost} {
 			if k == "" {

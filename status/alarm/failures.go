@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/record"
 	"kineshim/status/monitor"
 )
@@ -29,13 +30,13 @@ type Failure struct {
 // Delivery returns the condition of a member's channels, from their failures.
 func Delivery(m record.Member, failures []Failure) health.Condition {
 	if len(failures) == 0 {
-		return health.Pass(health.AlarmsFailing, m.Name)
+		return health.Pass(healthcode.AlarmsFailing, m.Name)
 	}
 	test := "shimctl notify test"
 	if m.Role == record.Witness {
 		test = "raftwitness notify-test"
 	}
-	c := health.Fail(health.AlarmsFailing, m.Name, "Alarms from %s may not reach you.", m.Name).
+	c := health.Fail(healthcode.AlarmsFailing, m.Name, nil).Say("Alarms from %s may not reach you.", m.Name).
 		Do(fmt.Sprintf("for details, run on %s: sudo %s", m.Name, test))
 	for _, f := range failures {
 		channel := f.Target

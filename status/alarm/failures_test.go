@@ -14,6 +14,7 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/record"
 )
 
@@ -25,7 +26,7 @@ type diskAlarm struct {
 }
 
 func newDiskAlarm(t *testing.T, a config.Alarms) *diskAlarm {
-	full := View{Record: &record.Record{}, Report: health.Report{health.Disk("a", true)}}
+	full := View{Record: &record.Record{}, Report: health.Report{healthcode.Disk("a", true)}}
 	c := &diskAlarm{t: t, now: anyTime, Notifier: New(Config{
 		Settings: a, Self: record.Member{Name: "a"}, File: filepath.Join(t.TempDir(), "alarms.json"),
 		See: func() (View, bool) { return full, true }, Log: slog.New(slog.DiscardHandler),
@@ -50,7 +51,7 @@ func TestNotifier_HonorsRetryAfter(t *testing.T) {
 	}))
 	defer s.Close()
 	c := newDiskAlarm(t, config.Alarms{Webhooks: []config.AlarmWebhook{{URL: s.URL}}})
-	c.pass(health.DiskTrouble.Check().Grace + 600*time.Second)
+	c.pass(healthcode.Lookup(healthcode.DiskTrouble).Grace + 600*time.Second)
 	if n := requests.Load(); n != 1 || len(c.Failures()) != 1 || c.Channels()[0].LastFailure.IsZero() {
 		t.Errorf("before the delay is over: %d requests, failures %v", n, c.Failures())
 	}

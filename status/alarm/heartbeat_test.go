@@ -15,7 +15,7 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/health"
-	"kineshim/internal/health/healthtest"
+	"kineshim/status/healthtest"
 )
 
 func TestHeartbeat_Schedule(t *testing.T) {
@@ -45,7 +45,7 @@ func TestHeartbeat_Schedule(t *testing.T) {
 func TestHeartbeat_Try(t *testing.T) {
 	const uri = "/api/push/sesame?status=up&msg=OK&ping="
 	serving := healthtest.Datastore(true, true)
-	stalled := append(health.Report{health.Fail(health.WritesStalled, "", "Writes hang.")}, serving...)
+	stalled := append(health.Report{health.Fail(health.WritesStalled, "", nil).Say("Writes hang.")}, serving...)
 	for _, c := range []struct {
 		cluster    health.Report
 		status     int

@@ -5,6 +5,7 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // hostPrefix distinguishes the host's channels from the cluster's, in logs and metrics.
@@ -55,9 +56,9 @@ func hostKind(c health.Condition, self string) Kind {
 	switch {
 	case c.Code == health.DatastoreUnavailable:
 		return NobodyServes
-	case c.Code == health.MemberExcluded && c.Subject == self:
+	case c.Code == healthcode.MemberExcluded && c.Subject == self:
 		return NotArmed
-	case c.Code == health.DiskTrouble && c.Subject == self:
+	case c.Code == healthcode.DiskTrouble && c.Subject == self:
 		return Disk
 	}
 	return ""

@@ -12,6 +12,7 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // sharedHost adds the host's notifier to a world's witness. The cluster has the second of its two channels too.
@@ -96,7 +97,7 @@ func TestHost_IsNotifiedOfItsDiskAndOfAStoppedVoter(t *testing.T) {
 	witness.disk = true
 	h.receives("office disk wrong")
 
-	witness.data = []health.Condition{health.Fail(health.MemberExcluded, "w", "It doesn't vote.")}
+	witness.data = []health.Condition{health.Fail(healthcode.MemberExcluded, "w", nil).Say("It doesn't vote.")}
 	h.receives("both not_armed wrong", "office not_armed wrong")
 
 	witness.data = nil
@@ -109,7 +110,7 @@ func TestHost_WithoutARecordOnlyAStoppedVoterIsReported(t *testing.T) {
 	h.members["a"].serves = false
 	h.receives()
 
-	h.members["w"].data = []health.Condition{health.Fail(health.MemberExcluded, "w", "It doesn't vote.")}
+	h.members["w"].data = []health.Condition{health.Fail(healthcode.MemberExcluded, "w", nil).Say("It doesn't vote.")}
 	h.receives("both not_armed wrong", "office not_armed wrong")
 }
 
@@ -140,7 +141,7 @@ func TestHost_ChannelsThatTheServersLackHearOfAnOutageOnce(t *testing.T) {
 func TestHost_UnsupportedDiskTroubleNeitherOpensNorClosesAnAlarm(t *testing.T) {
 	h := &sharedHost{world: newWorld(t, "abw")}
 	witness := h.members["w"]
-	witness.data = []health.Condition{health.Disk("w", true)}
+	witness.data = []health.Condition{healthcode.Disk("w", true)}
 	witness.data[0].Unsupported = true
 	h.receives()
 

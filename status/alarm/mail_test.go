@@ -18,7 +18,9 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/record"
+	"kineshim/status/words"
 )
 
 // hostile is a message with texts that would do harm if they were interpreted.
@@ -152,7 +154,7 @@ func TestMailer_LocalServerNeedsNoCA(t *testing.T) {
 
 // One mailbox no longer exists. The other recipients still get the message, exactly once.
 func TestMailer_RejectedRecipientDoesNotBlockOthers(t *testing.T) {
-	diskFull := View{Record: &record.Record{}, Report: health.Report{health.Disk("a", true)}}
+	diskFull := View{Record: &record.Record{}, Report: words.Say(health.Report{healthcode.Disk("a", true)})}
 	for _, c := range []struct {
 		to   []string
 		want int // messages

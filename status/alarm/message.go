@@ -10,6 +10,8 @@ import (
 
 	"kineshim/internal/cli/abridge"
 	"kineshim/internal/health"
+	"kineshim/internal/health/appstatus"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/record"
 	"kineshim/status/incident"
 )
@@ -83,26 +85,26 @@ func compose(k Kind, m condition, now health.Report) Message {
 	case m.OutageOver:
 		f.Headline = "The applications are up again. " + f.Headline
 	}
-	if !m.Open && m.Impact == health.ApplicationsDown && now.Get(health.PodsPending, "").Disabled {
+	if !m.Open && m.Impact == health.ApplicationsDown && now.Get(healthcode.PodsPending, "").Disabled {
 		f.Headline = "Resolved: kineshim no longer watches the applications, which may still be down."
 	}
 	if k == FailedOver && (now.Armed() || slices.ContainsFunc(now, isSwitchedOff)) {
 		f.Do = nil // it is back, or waiting won't bring it back
 	}
-	if k == FailedOver && now.Worst() == health.Unavailable && !now.SiteUnreachable() {
+	if k == FailedOver && now.Worst() == health.Unavailable && !healthcode.IsSiteUnreachable(now) {
 		f.Headline = "There was a failover, but the datastore is unavailable now."
 	}
 	if !f.Act { // only the whole report can say that no action is required
-		notDue := now.Problems().Where(func(c health.Condition) bool { return !c.IsDue() })
-		if names, _ := notDue.DownApplications(); len(names) > 0 {
+		notDue := now.Problems().Where(func(c health.Condition) bool { return !healthcode.IsDue(c) })
+		if names, _ := appstatus.DownApplications(notDue); len(names) > 0 {
 			f.Why = append(f.Why, "not back yet, and you get an alarm if that lasts: "+strings.Join(names, ", "))
 		}
 		for _, c := range now.Problems() {
-			if m.Open && slices.Contains(f.Codes, c.Code) || len(c.Applications) > 0 && !c.IsDue() {
+			if m.Open && slices.Contains(f.Codes, c.Code) || len(c.Applications) > 0 && !healthcode.IsDue(c) {
 				continue
 			}
 			f.Why = append(f.Why, "still open: "+c.Summary)
-			if c.IsDue() {
+			if healthcode.IsDue(c) {
 				f.add(c)
 			}
 		}
@@ -126,7 +128,7 @@ func (m *Message) addStory(faults incident.Log, member string, r *record.Record,
 		before := len(own)
 		for _, f := range in {
 			during := (f.IsOpen() || f.Until.After(m.Since)) && (m.Until.IsZero() || !f.IsOpen() && f.From.Before(m.Until))
-			if during && Kind(f.Code.Check().Alarm) == m.Kind && (m.Kind.isShared() || f.Subject == member) {
+			if during && Kind(healthcode.Lookup(f.Code).Alarm) == m.Kind && (m.Kind.isShared() || f.Subject == member) {
 				own = append(own, f)
 			}
 		}
@@ -144,7 +146,7 @@ func (m *Message) addStory(faults incident.Log, member string, r *record.Record,
 }
 
 func isSwitchedOff(c health.Condition) bool {
-	return c.Code == health.ServerSwitchedOff && c.NeedsAction()
+	return c.Code == healthcode.ServerSwitchedOff && c.NeedsAction()
 }
 
 // resolved returns the texts of a resolution, from those of the problem.
@@ -162,22 +164,22 @@ func resolved(k Kind, problem Facts, now health.Report) Facts {
 	case NotArmed:
 		f.Headline = strings.TrimSpace("Resolved: " + failover.Summary)
 	case Damage:
-		if slices.Contains(problem.Codes, health.DataRepaired) {
+		if slices.Contains(problem.Codes, healthcode.DataRepaired) {
 			return problem
 		}
 		f.Headline, f.Act = "The data is no longer damaged, but the disk needs checking.", true
 		f.Do = problem.Do[max(0, len(problem.Do)-1):] // the last step names the disk
 	case LostWrites:
 		f.Headline = "An operator has discarded the saved lost writes."
-		if slices.Equal(problem.Codes, []health.Code{health.ClusterSplit}) {
+		if slices.Equal(problem.Codes, []health.Code{healthcode.ClusterSplit}) {
 			f.Headline = "The cluster is no longer split. A replaced server lists its lost writes when it has joined."
 		}
-		if slices.Equal(problem.Codes, []health.Code{health.VolumeRecovered}) {
+		if slices.Equal(problem.Codes, []health.Code{healthcode.VolumeRecovered}) {
 			f.Headline = "The recovery is no longer reported. The lost server's files stay until you delete them."
 		}
 	case Backup:
 		f.Headline = "Resolved: the backup no longer needs attention."
-		if slices.Equal(problem.Codes, []health.Code{health.VolumeRecoveryLapsed}) {
+		if slices.Equal(problem.Codes, []health.Code{healthcode.VolumeRecoveryLapsed}) {
 			f.Headline = "Resolved: the automatic recovery no longer needs attention."
 		}
 	case Disk:
@@ -186,7 +188,7 @@ func resolved(k Kind, problem Facts, now health.Report) Facts {
 		f.Headline = "The certificate has been renewed."
 	default:
 		f.Headline = "Resolved. This is no longer the case: " + problem.Headline
-		if slices.Contains(problem.Codes, health.ServerSwitchedOff) {
+		if slices.Contains(problem.Codes, healthcode.ServerSwitchedOff) {
 			f.Headline = "Resolved: the server that was switched off is running again."
 		}
 	}

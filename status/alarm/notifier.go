@@ -14,7 +14,7 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/fsutil"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/record"
 	"kineshim/internal/timers"
 )
@@ -84,7 +84,7 @@ func New(cfg Config) *Notifier {
 	n := &Notifier{cfg: cfg, after: map[Kind]time.Duration{
 		NobodyServes: cmp.Or(cfg.Settings.NobodyServesAfter, config.DefaultNobodyServesAfter),
 		NotArmed:     cmp.Or(cfg.Settings.NotArmedAfter, config.DefaultNotArmedAfter),
-		Disk:         health.DiskTrouble.Check().Grace, Certificate: health.CertificateExpiring.Check().Grace,
+		Disk:         healthcode.Lookup(healthcode.DiskTrouble).Grace, Certificate: healthcode.Lookup(healthcode.CertificateExpiring).Grace,
 
 		siteUnreachable: cmp.Or(cfg.Settings.NobodyServesAfter, config.DefaultSiteUnreachableAfter),
 	}}

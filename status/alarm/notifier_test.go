@@ -14,8 +14,9 @@ import (
 	"time"
 
 	"kineshim/internal/health"
-	"kineshim/internal/health/healthtest"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/record"
+	"kineshim/status/healthtest"
 	"kineshim/testkit/testenv"
 )
 
@@ -62,7 +63,7 @@ func TestNotifier_ReportsEachIncidentOnce(t *testing.T) {
 			w.revive("a")
 		}, []string{"w failed_over news"}},
 		{"the backup has a problem", "abw", func(w *world) {
-			w.observed = []health.Condition{health.Fail(health.BackupBehind, "", "behind")}
+			w.observed = []health.Condition{health.Fail(healthcode.BackupBehind, "", nil).Say("behind")}
 			w.pass(10 * time.Minute)
 			w.observed = nil
 		}, []string{"a backup wrong", "a backup well"}},
@@ -294,7 +295,7 @@ func TestNotifier_StoresOpenIncidentOnce(t *testing.T) {
 	free := 100
 	a.cfg.See = func() (View, bool) {
 		free--
-		return View{Record: &w.rec, Report: health.Report{health.Disk("a", true).Because(fmt.Sprint(free, " MiB"))}}, true
+		return View{Record: &w.rec, Report: health.Report{healthcode.Disk("a", true).Because(fmt.Sprint(free, " MiB"))}}, true
 	}
 	w.pass(2 * time.Minute)
 	w.expect("a disk wrong")

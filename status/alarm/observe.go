@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // observe updates the conditions from the view of the member named self. after is how long a kind of
@@ -22,7 +23,7 @@ func (a *alarmState) observe(self string, v View, after map[Kind]time.Duration, 
 		case needsRecord && !v.Record.Initialized(): // a cluster that is being created has no clients yet
 		case k == siteUnreachable:
 			a.trackSite(v.conditions(k, self), after, now)
-		case k == Damage && a.noteRepair(v.Report.Get(health.DataRepaired, self)):
+		case k == Damage && a.noteRepair(v.Report.Get(healthcode.DataRepaired, self)):
 		default:
 			a.track(k, v.conditions(k, self), after, now)
 		}
@@ -69,7 +70,7 @@ func (a *alarmState) track(k Kind, all health.Report, after map[Kind]time.Durati
 	c := a.Conditions[k]
 	firing := all.Where(func(x health.Condition) bool {
 		_, fired := c.Fired[x.Key()]
-		return x.Fails() && !x.Unsupported && x.ImpliedBy == "" && (after[k] > 0 || x.IsDue() || fired)
+		return x.Fails() && !x.Unsupported && x.ImpliedBy == "" && (after[k] > 0 || healthcode.IsDue(x) || fired)
 	})
 	unresolved := all.Where(c.awaits)
 	if len(firing) == 0 && (c.Impact == health.ApplicationsDown || c.OutageOver) && c.Open {
@@ -166,7 +167,7 @@ func (c *condition) noteCases(firing health.Report, fired map[string]time.Time) 
 	}
 
 	for _, x := range firing {
-		cases, known := x.Cases(), all[x.Key()]
+		cases, known := healthcode.Cases(x), all[x.Key()]
 		if len(cases) > 0 {
 			hasNew = hasNew || slices.ContainsFunc(cases, func(one string) bool { return !slices.Contains(known, one) })
 			all[x.Key()] = cases

@@ -8,13 +8,14 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/testkit/testenv"
 )
 
 var (
-	podsDown    = health.Fail(health.PodsWaiting, "", "down").Do("node off")
-	podsUnknown = health.Unsure(health.PodsWaiting, "", "")
-	maintenance = health.Fail(health.MaintenanceOn, "a", "maintenance").Do("end it")
+	podsDown    = health.Fail(healthcode.PodsWaiting, "", nil).Say("down").Do("node off")
+	podsUnknown = health.Unsure(healthcode.PodsWaiting, "", nil)
+	maintenance = health.Fail(healthcode.MaintenanceOn, "a", nil).Say("maintenance").Do("end it")
 )
 
 func (w *world) observe(d time.Duration, conditions ...health.Condition) {
@@ -28,7 +29,7 @@ func (w *world) last() Message { return w.messages[len(w.messages)-1] }
 // kind that have fired are OK, and an outage that lasts is never left unannounced.
 func TestNotifier_SendsOnlyWhatIsTrue(t *testing.T) {
 	testenv.Slow(t, "simulates hours")
-	codes := []health.Code{health.PodsWaiting, health.PodsPending, health.BackupBehind, health.BackupDumpFailing}
+	codes := []health.Code{healthcode.PodsWaiting, healthcode.PodsPending, healthcode.BackupBehind, healthcode.BackupDumpFailing}
 	for seed := range uint64(5) {
 		r, w := rand.New(rand.NewPCG(seed, 0)), newWorld(t, "abw")
 		w.observed = make([]health.Condition, len(codes))
@@ -47,7 +48,7 @@ func TestNotifier_SendsOnlyWhatIsTrue(t *testing.T) {
 			before := len(w.messages)
 			w.pass(2 * time.Minute)
 			for code, still := range failed {
-				kind := Kind(code.Check().Alarm)
+				kind := Kind(healthcode.Lookup(code).Alarm)
 				if still && slices.ContainsFunc(w.messages[before:], func(m Message) bool {
 					return m.Kind == kind && m.State == stateResolved
 				}) {
@@ -55,7 +56,7 @@ func TestNotifier_SendsOnlyWhatIsTrue(t *testing.T) {
 				}
 			}
 			sent := slices.DeleteFunc(slices.Clone(w.messages), func(m Message) bool { return m.Kind != Workloads })
-			if c.Fails() && c.Code.Check().Impact.IsOutage() && (len(sent) == 0 || sent[len(sent)-1].State != stateFiring) {
+			if c.Fails() && healthcode.Lookup(c.Code).Impact.IsOutage() && (len(sent) == 0 || sent[len(sent)-1].State != stateFiring) {
 				t.Fatalf("seed %d: %s was not announced: %q", seed, c.Code, w.got)
 			}
 		}
@@ -90,10 +91,10 @@ func TestNotifier_AnnouncesWorseProblemOfOpenAlarm(t *testing.T) {
 func TestNotifier_OldEvidenceResolvesNothing(t *testing.T) {
 	w := newWorld(t, "a")
 	verified := func(at time.Time) health.Condition {
-		return health.Condition{Code: health.BackupDamaged, Status: health.OK, At: at}
+		return health.Condition{Code: healthcode.BackupDamaged, Status: health.OK, At: at}
 	}
 	w.pass(time.Minute)
-	w.observe(time.Minute, health.Fail(health.BackupDamaged, "", "damaged"))
+	w.observe(time.Minute, health.Fail(healthcode.BackupDamaged, "", nil).Say("damaged"))
 	w.revive("a")
 	w.observe(time.Hour, verified(anyTime))
 	w.expect("a backup wrong")
@@ -117,7 +118,7 @@ func TestNotifier_NoActionOnlyIfWholeReportSaysSo(t *testing.T) {
 	for want, observed := range map[string][]health.Condition{
 		"No action is required.": nil,
 		"It is not known yet":    {podsUnknown},
-		"Action is required.":    {health.Fail(health.WritesLost, "b", "lost").Do("recover them")},
+		"Action is required.":    {health.Fail(healthcode.WritesLost, "b", nil).Say("lost").Do("recover them")},
 	} {
 		w := newWorld(t, "a")
 		w.observe(time.Minute, observed...)
@@ -132,15 +133,15 @@ func TestNotifier_NoActionOnlyIfWholeReportSaysSo(t *testing.T) {
 // A release before 0.4.0 didn't store which conditions had fired.
 func TestNotifier_InheritedAlarmNeedsAllConditions(t *testing.T) {
 	w := newWorld(t, "a")
-	w.observe(time.Minute, health.Fail(health.BackupBehind, "", "behind"))
+	w.observe(time.Minute, health.Fail(healthcode.BackupBehind, "", nil).Say("behind"))
 	w.members["a"].state.Conditions[Backup].Fired = nil
-	w.observe(5*time.Minute, health.Unsure(health.BackupDumpFailing, "", ""))
+	w.observe(5*time.Minute, health.Unsure(healthcode.BackupDumpFailing, "", nil))
 	w.expect("a backup wrong")
 	w.observe(time.Minute)
 	w.expect("a backup well")
 }
 
-var poweredOff = health.Fail(health.ServerSwitchedOff, "b", "b is off").Do("node on")
+var poweredOff = health.Fail(healthcode.ServerSwitchedOff, "b", nil).Say("b is off").Do("node on")
 
 func TestNotifier_DrillsDoNotSilenceAPowerCut(t *testing.T) {
 	w := newWorld(t, "a")

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // maxRestoresListed leaves space in a message for the problems that are still open.
@@ -15,7 +16,7 @@ const maxRestoresListed = 8
 func (f *Facts) addRestores(r health.Report, since time.Time) {
 	var restored []string
 	mayLackChanges := false
-	for _, one := range r.Get(health.PodsPinned, "").Restores {
+	for _, one := range r.Get(healthcode.PodsPinned, "").Get(healthcode.Restores) {
 		switch {
 		case one.At.Before(since):
 		case one.Released:

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 func TestClosing_NamesRestoresOfItsOwnOutage(t *testing.T) {
@@ -15,12 +16,12 @@ func TestClosing_NamesRestoresOfItsOwnOutage(t *testing.T) {
 		w := newWorld(t, sender)
 		for minutes := range 8 {
 			age := fmt.Sprintf("backed up %d min ago", minutes)
-			w.observe(time.Minute, down(health.PodsPinned, "shop/db").Because(age))
+			w.observe(time.Minute, down(healthcode.PodsPinned, "shop/db").Because(age))
 		}
 		w.expect(sender + " workloads wrong")
 
-		restored := health.Pass(health.PodsPinned, "")
-		restored.Restores = []health.Restore{{Claim: "shop/data", At: w.now, BackupAt: anyTime}}
+		restored := health.Pass(healthcode.PodsPinned, "")
+		restored = restored.With(healthcode.Restores, []healthcode.Restore{{Claim: "shop/data", At: w.now, BackupAt: anyTime}})
 		w.observe(2*time.Minute, restored)
 		w.expect(sender + " workloads well")
 		const want = "may lack recent changes.\n\nAction is required.\n" +
@@ -29,7 +30,7 @@ func TestClosing_NamesRestoresOfItsOwnOutage(t *testing.T) {
 			t.Errorf("closing message = %q, want it to contain %q", got, want)
 		}
 
-		w.observe(5*time.Minute, restored, down(health.PodsWaiting, "shop/till"))
+		w.observe(5*time.Minute, restored, down(healthcode.PodsWaiting, "shop/till"))
 		w.observe(2*time.Minute, restored)
 		if got := w.last(); got.Act || strings.Contains(got.Text, "shop/data") {
 			t.Errorf("the next outage's closing message = %q, want no restore and no action", got.Text)
@@ -40,9 +41,9 @@ func TestClosing_NamesRestoresOfItsOwnOutage(t *testing.T) {
 func TestClosing_OmitsOutageThatWasClosed(t *testing.T) {
 	w := newWorld(t, "a")
 	w.kill("b")
-	w.observe(2*time.Minute, down(health.PodsWaiting, "shop/db"))
+	w.observe(2*time.Minute, down(healthcode.PodsWaiting, "shop/db"))
 	w.observe(5 * time.Minute)
-	w.observe(2*time.Minute, down(health.PodsPending, "shop/till"))
+	w.observe(2*time.Minute, down(healthcode.PodsPending, "shop/till"))
 	w.observe(2 * time.Minute)
 
 	got := strings.Join(w.last().Story, "\n")

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/testkit/testenv"
 )
 
@@ -117,14 +118,14 @@ func (j *judge) checkBeliefs() {
 func (j *judge) changeFault(r *rand.Rand) {
 	switch r.IntN(6) {
 	case 0, 1:
-		code := []health.Code{health.PodsWaiting, health.PodsPending}[r.IntN(2)]
+		code := []health.Code{healthcode.PodsWaiting, healthcode.PodsPending}[r.IntN(2)]
 		j.observed[0] = down(code, "shop/db")
 	case 2, 3:
-		j.observed[0] = health.Pass(health.PodsWaiting, "")
+		j.observed[0] = health.Pass(healthcode.PodsWaiting, "")
 	case 4:
-		j.observed[1] = health.Fail(health.BackupBehind, "", "behind")
+		j.observed[1] = health.Fail(healthcode.BackupBehind, "", nil).Say("behind")
 	case 5:
-		j.observed[1] = health.Pass(health.BackupBehind, "")
+		j.observed[1] = health.Pass(healthcode.BackupBehind, "")
 	}
 	j.note("failing: %v", health.Report(j.observed).Where(health.Condition.Fails).Keys())
 }
@@ -175,7 +176,7 @@ func TestNotifier_ReceiverLearnsTheTruth(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 1))
 			j := &judge{world: newWorld(t, "abw"), changed: map[Kind]time.Time{}, began: map[Kind][]time.Time{},
 				open: map[Kind]bool{}, announced: map[Kind]bool{}}
-			j.observed = []health.Condition{health.Pass(health.PodsWaiting, ""), health.Pass(health.BackupBehind, "")}
+			j.observed = []health.Condition{health.Pass(healthcode.PodsWaiting, ""), health.Pass(healthcode.BackupBehind, "")}
 			allOK := slices.Clone(j.observed)
 			j.run(time.Minute)
 			calm := seed%4 == 0

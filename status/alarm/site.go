@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/status/incident"
 )
 
@@ -28,14 +29,14 @@ func (a *alarmState) trackSite(all health.Report, after map[Kind]time.Duration, 
 	datastore := all.Get(health.DatastoreUnavailable, "")
 	if c := a.Conditions[siteUnreachable]; !c.Open {
 		c.firingSince, c.clearSince = time.Time{}, time.Time{}
-		if datastore.SiteUnreachable {
+		if datastore.Get(healthcode.SiteUnreachable) {
 			c.firingSince = now.Add(-datastore.Age)
 			c.firstFailed = c.firingSince
 		}
 	}
 
 	// The servers may be serving meanwhile, so this time doesn't count toward the delay of an outage.
-	if outage := a.Conditions[NobodyServes]; datastore.SiteUnreachable && !outage.Open {
+	if outage := a.Conditions[NobodyServes]; datastore.Get(healthcode.SiteUnreachable) && !outage.Open {
 		outage.firingSince = time.Time{}
 	}
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 const (
@@ -88,7 +89,7 @@ type condition struct {
 const countPerIncident = 2
 
 func (c *condition) switchedOff() bool {
-	return slices.Contains(c.Facts.Codes, health.ServerSwitchedOff)
+	return slices.Contains(c.Facts.Codes, healthcode.ServerSwitchedOff)
 }
 
 // lastSent is what a target was last sent about one kind.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/record"
 )
 
@@ -38,7 +39,7 @@ type ClusterState struct {
 }
 
 func serverAnswer(self string, r health.Report) Answer {
-	a := Answer{Out: r.Get(health.MemberExcluded, self).Fails()}
+	a := Answer{Out: r.Get(healthcode.MemberExcluded, self).Fails()}
 	if r.Get(health.DatastoreUnavailable, "").Status != health.Unknown {
 		a.Cluster = &ClusterState{Serving: r.Serving(), Armed: r.Armed()}
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/record"
 	"kineshim/status/incident"
 )
@@ -100,15 +101,15 @@ func (v View) conditions(k Kind, self string) health.Report {
 			return hostKind(c, self) == sentAs
 		}
 		concernsSelf := sentAs.isShared() || c.Subject == self
-		return Kind(c.Code.Check().Alarm) == sentAs && concernsSelf && !v.isAbandoned(c.Subject)
+		return Kind(healthcode.Lookup(c.Code).Alarm) == sentAs && concernsSelf && !v.isAbandoned(c.Subject)
 	})
 
 	// As a symptom it doesn't fire, but it still keeps an alarm open that was sent earlier.
 	for i, c := range all {
-		if c.Fails() && v.Report.AwaitsWindow(c) {
-			all[i].ImpliedBy = health.WindowMissed
+		if c.Fails() && healthcode.AwaitsWindow(v.Report, c) {
+			all[i].ImpliedBy = healthcode.WindowMissed
 		}
-		if c.Fails() && c.SiteUnreachable != (k == siteUnreachable) { // it belongs to the other kind
+		if c.Fails() && c.Get(healthcode.SiteUnreachable) != (k == siteUnreachable) { // it belongs to the other kind
 			all[i].ImpliedBy = health.DatastoreUnavailable
 		}
 	}
@@ -119,7 +120,7 @@ func (v View) conditions(k Kind, self string) health.Report {
 // is over. They are fetched just before a closing message, whereas the report takes several seconds
 // to call a silent member unreachable.
 func (v View) contradictsRecovery(k Kind) bool {
-	if v.Report.SiteUnreachable() {
+	if healthcode.IsSiteUnreachable(v.Report) {
 		return k.sentAs() == NobodyServes || k == NotArmed
 	}
 	if k == siteUnreachable {
@@ -127,7 +128,7 @@ func (v View) contradictsRecovery(k Kind) bool {
 	}
 
 	return k == NotArmed && slices.ContainsFunc(v.Others, func(o Other) bool {
-		isReportedReachable := v.Report.Get(health.MemberUnreachable, o.Name).Status == health.OK
+		isReportedReachable := v.Report.Get(healthcode.MemberUnreachable, o.Name).Status == health.OK
 		return isReportedReachable && !o.Answered && !v.isAbandoned(o.Name)
 	})
 }

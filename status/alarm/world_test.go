@@ -13,8 +13,10 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/health"
-	"kineshim/internal/health/healthtest"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/record"
+	"kineshim/status/collector"
+	"kineshim/status/healthtest"
 )
 
 // world is a cluster of three real notifiers on a simulated clock, without a network.
@@ -48,7 +50,7 @@ type simulated struct {
 	offline   bool // its messages don't get out
 	serves    bool
 	data      []health.Condition // of its own copy
-	collector *health.Collector
+	collector *collector.Collector
 	others    []Other
 	// reported is its report at reportedAt.
 	reported   health.Report
@@ -78,7 +80,7 @@ func newWorld(t *testing.T, alarms string) *world {
 func (s *simulated) start(file string) {
 	s.Notifier = New(Config{Self: s.self, Cluster: s.cluster, File: file, See: s.update, Ask: s.ask,
 		Fetch: s.fetch, Settings: s.settings, Log: slog.New(slog.DiscardHandler)})
-	s.collector = &health.Collector{Self: s.self.Name}
+	s.collector = &collector.Collector{Self: s.self.Name}
 	if s.alarms {
 		s.targets = []*target{{name: "mail", send: s.deliver}}
 	}
@@ -133,37 +135,37 @@ func (s *simulated) report() health.Report {
 
 func (s *simulated) collect() health.Report {
 	w, name := s.world, s.self.Name
-	own, members := slices.Clone(s.data), []health.Member{}
+	own, members := slices.Clone(s.data), []collector.Member{}
 	if s.disk {
-		own = append(own, health.Disk(name, true))
+		own = append(own, healthcode.Disk(name, true))
 	}
-	own = append(own, health.Pass(health.DiskTrouble, name))
+	own = append(own, health.Pass(healthcode.DiskTrouble, name))
 	serving, alone := false, true
 	for _, other := range w.rec.Members {
 		o := w.members[other.Name]
-		m := health.Member{Name: other.Name, Server: other.Role == record.Data, Primary: other.Name == w.rec.Primary}
+		m := collector.Member{Name: other.Name, Server: other.Role == record.Data, Primary: other.Name == w.rec.Primary}
 		if m.Answered = o != s && s.reaches(o); m.Answered && s.self.Role == record.Witness {
 			m.Report, alone = o.report(), false
 		}
 		serving = serving || o.serves && !o.dead && (o == s || s.reaches(o))
 		if o != s && s.reaches(o) && o.disk {
-			own = append(own, health.Disk(other.Name, true))
+			own = append(own, healthcode.Disk(other.Name, true))
 		} else if o != s && !s.reaches(o) {
-			own = append(own, health.Unsure(health.DiskTrouble, other.Name, ""))
+			own = append(own, health.Unsure(healthcode.DiskTrouble, other.Name, nil))
 		}
 		if members = append(members, m); o != s && !m.Answered {
-			own = append(own, health.Unreachable(other.Name, m.Server).Wait("wait: it may return", "", ""))
+			own = append(own, healthcode.Unreachable(other.Name, m.Server).Wait("wait: it may return", "", ""))
 		}
 	}
 	if s.self.Role == record.Data || alone {
 		datastore := health.Pass(health.DatastoreUnavailable, "")
 		if !serving {
-			datastore = health.Fail(health.DatastoreUnavailable, "", "unavailable").Do("look")
+			datastore = health.Fail(health.DatastoreUnavailable, "", nil).Say("unavailable").Do("look")
 		}
 		if w.remote && s.self.Role == record.Witness {
-			datastore = health.UnreachableSite(name)
+			datastore = healthcode.UnreachableSite(name)
 		}
-		own = append(own, datastore, health.Failover("a", "b", w.armed && serving).Wait("wait: a moment", "", ""))
+		own = append(own, datastore, healthcode.Failover("a", "b", w.armed && serving).Wait("wait: a moment", "", ""))
 	}
 	if s.self.Role == record.Data {
 		own = slices.Concat(w.observed, own, healthy)

@@ -6,12 +6,13 @@ import (
 	"strings"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	pb "kineshim/proto"
 )
 
 func (v view) addresses(n *pb.NodeStatus) health.Condition {
 	name := n.GetName()
-	c := health.Fail(health.AddressTrouble, name, "A virtual address has a problem on %s.", name)
+	c := health.Fail(healthcode.AddressTrouble, name, nil).Say("A virtual address has a problem on %s.", name)
 
 	var silent []string
 	for _, a := range n.GetState().GetVips() {
@@ -27,11 +28,11 @@ func (v view) addresses(n *pb.NodeStatus) health.Condition {
 	}
 
 	if len(c.Details) == 0 {
-		return health.Pass(health.AddressTrouble, name)
+		return health.Pass(healthcode.AddressTrouble, name)
 	}
 	if i := slices.IndexFunc(n.GetState().GetVips(), lacksCarrier); i >= 0 {
-		link := strings.TrimSuffix(n.GetState().GetVips()[i].GetProblem(), health.PhraseNoCarrier)
-		c.Summary, c.NoCarrier = fmt.Sprintf("%s on %s has no carrier.", link, name), true
+		link := strings.TrimSuffix(n.GetState().GetVips()[i].GetProblem(), healthcode.PhraseNoCarrier)
+		c = c.Say("%s on %s has no carrier.", link, name).With(healthcode.NoCarrier, true)
 		return c.Do(fmt.Sprintf("check the cable and the switch port of %s on %s, and then read the status again",
 			link, name))
 	}
@@ -46,7 +47,7 @@ func (v view) addresses(n *pb.NodeStatus) health.Condition {
 }
 
 func lacksCarrier(a *pb.VipState) bool {
-	return strings.HasSuffix(a.GetProblem(), health.PhraseNoCarrier)
+	return strings.HasSuffix(a.GetProblem(), healthcode.PhraseNoCarrier)
 }
 
 // addressesHeld fails for a serving primary that can't take a virtual address, doesn't know it, or
@@ -54,7 +55,7 @@ func lacksCarrier(a *pb.VipState) bool {
 func (v view) addressesHeld(n *pb.NodeStatus) health.Condition {
 	name := n.GetName()
 	if name != v.GetPrimary() || !v.GetServing() {
-		return health.Pass(health.AddressNotHeld, name)
+		return health.Pass(healthcode.AddressNotHeld, name)
 	}
 
 	here := n.GetState().GetVips()
@@ -80,8 +81,8 @@ func (v view) addressesHeld(n *pb.NodeStatus) health.Condition {
 	}
 
 	if len(missing) == 0 {
-		return health.Pass(health.AddressNotHeld, name)
+		return health.Pass(healthcode.AddressNotHeld, name)
 	}
-	return health.Fail(health.AddressNotHeld, name, "No server holds the virtual address %s.",
+	return health.Fail(healthcode.AddressNotHeld, name, nil).Say("No server holds the virtual address %s.",
 		strings.Join(missing, " or ")).Do(slices.Compact(steps)...)
 }

@@ -8,6 +8,7 @@ import (
 
 	"kineshim/internal/health"
 	pb "kineshim/proto"
+	"kineshim/status/collector"
 )
 
 // view is a status at one moment.
@@ -53,9 +54,9 @@ func Datastore(st *pb.StatusResponse, now time.Time) (all []health.Condition) {
 }
 
 // Members returns the members in a status, without their reports.
-func Members(st *pb.StatusResponse) (all []health.Member) {
+func Members(st *pb.StatusResponse) (all []collector.Member) {
 	for _, n := range st.GetNodes() {
-		all = append(all, health.Member{Name: n.GetName(), Server: n.GetRole() != pb.WitnessRole})
+		all = append(all, collector.Member{Name: n.GetName(), Server: n.GetRole() != pb.WitnessRole})
 	}
 	return all
 }

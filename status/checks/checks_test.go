@@ -7,7 +7,10 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	pb "kineshim/proto"
+	"kineshim/status/collector"
+	"kineshim/status/words"
 )
 
 func TestDatastore_FindsEachProblem(t *testing.T) {
@@ -24,7 +27,7 @@ func TestDatastore_FindsEachProblem(t *testing.T) {
 		"b is down": {func(st status, _ *pb.NodeState) { st.Armed, st.Nodes[1].Reachable = false, false },
 			"failover_not_armed, member_unreachable (b)", "Cause: b is unreachable."},
 		"b hasn't joined": {func(st status, _ *pb.NodeState) {
-			st.Armed, st.Nodes[1].Reachable, st.Nodes[1].Exclusion = false, false, string(health.NotJoined)
+			st.Armed, st.Nodes[1].Reachable, st.Nodes[1].Exclusion = false, false, string(healthcode.NotJoined)
 		}, "failover_not_armed, member_excluded (b)", "kineshim join"},
 		"b is starting": {func(st status, b *pb.NodeState) { st.Armed, b.Role = false, "starting" },
 			"failover_not_armed, postgres_not_ready (b)", "wait: PostgreSQL on b is starting"},
@@ -52,7 +55,7 @@ func TestDatastore_FindsEachProblem(t *testing.T) {
 		}}
 		c.change(st, st.Nodes[1].State)
 		r := collect(st)
-		text := strings.Join(slices.Concat([]string{r.Headline()}, r.Why(), r.Warnings(), r.Do()), "\n")
+		text := strings.Join(slices.Concat([]string{words.Headline(r)}, r.Why(), r.Warnings(), r.Do()), "\n")
 		if got := strings.Join(r.Problems().Keys(), ", "); got != c.want || !strings.Contains(text, c.says) {
 			t.Errorf("%s: %q, want %q and %q:\n%s", name, got, c.want, c.says, text)
 		}
@@ -62,14 +65,14 @@ func TestDatastore_FindsEachProblem(t *testing.T) {
 // collect returns the report of the server that has the status.
 func collect(st *pb.StatusResponse) health.Report {
 	now := time.Now()
-	return (&health.Collector{Self: st.GetNode()}).Collect(now, Datastore(st, now), Members(st))
+	return (&collector.Collector{Self: st.GetNode()}).Collect(now, Datastore(st, now), Members(st))
 }
 
 func TestPostgres_StuckStartNamesItsStep(t *testing.T) {
 	st := &pb.StatusResponse{Node: "a", Primary: "a", InSync: []string{"a"}, Leader: "a", Nodes: []*pb.NodeStatus{
 		{Name: "a", Self: true, Reachable: true, State: &pb.NodeState{Role: "starting", RoleReason: "checking the data"}},
 	}}
-	collector, now := health.Collector{Self: "a"}, time.Now()
+	collector, now := collector.Collector{Self: "a"}, time.Now()
 	collector.Collect(now, Datastore(st, now), Members(st))
 	c := collector.Collect(now.Add(3*time.Minute), Datastore(st, now), Members(st)).Get(health.DatastoreUnavailable, "")
 	if !c.NeedsAction() || len(c.Remedy) != 2 || !strings.Contains(c.Remedy[0], "still starting (checking the data)") {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	pb "kineshim/proto"
 )
 
@@ -21,7 +22,7 @@ func (v view) ownExclusion() (_ []health.Condition, excluded bool) {
 	self := v.Member(v.GetNode())
 	// The others have renewed the CA without it. It can't verify them, so it only suspects a replacement.
 	disowned := !v.GetServing() && slices.ContainsFunc(v.GetNodes(), func(n *pb.NodeStatus) bool {
-		return health.Exclusion(n.GetExclusion()) == health.Disowned
+		return healthcode.Exclusion(n.GetExclusion()) == healthcode.Disowned
 	})
 	other := v.Member(v.OtherData(v.GetNode()))
 	var c health.Condition
@@ -31,13 +32,13 @@ func (v view) ownExclusion() (_ []health.Condition, excluded bool) {
 	case self.GetState().GetVoid() != "":
 		c = v.included(self)
 	case disowned:
-		c = health.Fail(health.MemberExcluded, v.GetNode(), "%s has probably been replaced.", v.GetNode()).
+		c = health.Fail(healthcode.MemberExcluded, v.GetNode(), nil).Say("%s has probably been replaced.", v.GetNode()).
 			Do(fmt.Sprintf("to make %s a member again, on %s: shimctl node replace %[1]s", v.GetNode(), other.GetName()))
 	default:
 		return nil, false
 	}
-	return []health.Condition{c.Because(v.GetNotArmed()...), health.Unsure(health.DatastoreUnavailable, "",
-		fmt.Sprintf("%s For the datastore's state, run shimctl status on %s.", c.Summary, v.OtherData(v.GetNode())))}, true
+	return []health.Condition{c.Because(v.GetNotArmed()...), health.Unsure(health.DatastoreUnavailable, "", nil).Say(
+		"%s", fmt.Sprintf("%s For the datastore's state, run shimctl status on %s.", c.Summary, v.OtherData(v.GetNode())))}, true
 }
 
 // bothExcluded is for servers that were both restored or copied, so that neither can replace the other.
@@ -45,9 +46,9 @@ func (v view) bothExcluded() []health.Condition {
 	const remedy = "on the server with the newest data: shimctl serve --alone --force (first shows what would be " +
 		"lost). Then re-enroll the other members"
 	return []health.Condition{
-		health.Fail(health.MemberExcluded, v.GetNode(), "%s is no longer a member of the cluster.", v.GetNode()).Do(remedy),
-		health.Fail(health.DatastoreUnavailable, "", "DATASTORE UNAVAILABLE: both servers are out of the cluster.").
-			Because(v.GetNotArmed()...).AsPlan(remedy),
+		health.Fail(healthcode.MemberExcluded, v.GetNode(), nil).Say("%s is no longer a member of the cluster.", v.GetNode()).Do(remedy),
+		healthcode.AsPlan(health.Fail(health.DatastoreUnavailable, "", nil).Say("DATASTORE UNAVAILABLE: both servers are out of the cluster.").
+			Because(v.GetNotArmed()...), remedy),
 	}
 }
 
@@ -59,7 +60,7 @@ func (v view) available() health.Condition {
 		return v.unavailableHere()
 	}
 	if self := v.Member(v.GetNode()); len(self.GetState().GetSplitFrom()) > 0 {
-		return health.Fail(health.DatastoreUnavailable, "",
+		return health.Fail(health.DatastoreUnavailable, "", nil).Say(
 			"DATASTORE UNAVAILABLE: clients get errors on %s, because the cluster is split.", v.GetNode()).
 			Do(v.splitAdvice(self)...)
 	}
@@ -72,7 +73,7 @@ func (v view) available() health.Condition {
 	default:
 		what = "this cluster has not been initialized yet"
 	}
-	return v.withPlan(health.Fail(health.DatastoreUnavailable, "", "DATASTORE UNAVAILABLE: %s.", what).
+	return v.withPlan(health.Fail(health.DatastoreUnavailable, "", nil).Say("DATASTORE UNAVAILABLE: %s.", what).
 		Because(v.reasons()...))
 }
 
@@ -83,27 +84,27 @@ func (v view) unavailableHere() health.Condition {
 	stopOther := fmt.Sprintf("if shimctl status on %s shows that it isn't serving either, and that %s is in sync: "+
 		"stop kineshim on %[1]s, so that %[2]s can take over", other, self)
 
-	return health.Fail(health.DatastoreUnavailable, "",
+	return healthcode.AsPlan(health.Fail(health.DatastoreUnavailable, "", nil).Say(
 		"DATASTORE UNAVAILABLE: clients get errors on %s. %s may be serving.", self, other).
-		Because(v.reasons()...).Do(checkLink(self, other), stopOther).AsPlan("")
+		Because(v.reasons()...).Do(checkLink(self, other), stopOther), "")
 }
 
 func (v view) writes() health.Condition {
 	primary := v.Member(v.GetPrimary())
 	switch trouble := primary.GetState().GetWriteTrouble(); {
 	case !v.GetServing():
-		return health.Unsure(health.WritesStalled, "", "")
+		return health.Unsure(health.WritesStalled, "", nil)
 	case trouble == "" || !primary.GetReachable():
 		return health.Pass(health.WritesStalled, "")
 	default:
-		return health.Fail(health.WritesStalled, "", "WRITES ARE STALLED on the primary %s.", primary.GetName()).
+		return health.Fail(health.WritesStalled, "", nil).Say("WRITES ARE STALLED on the primary %s.", primary.GetName()).
 			Because(fmt.Sprintf("on the primary %s, %s", primary.GetName(), trouble)).
 			Do("check the disks of both servers (dmesg, iostat), and " + investigate)
 	}
 }
 
 func (v view) armed() health.Condition {
-	c := health.Failover(v.GetPrimary(), v.OtherData(v.GetPrimary()), v.isArmed())
+	c := healthcode.Failover(v.GetPrimary(), v.OtherData(v.GetPrimary()), v.isArmed())
 	if !c.Fails() {
 		return c
 	}
@@ -134,10 +135,10 @@ func (v view) isArmed() bool { return v.GetServing() && v.GetArmed() }
 
 func (v view) paused() health.Condition {
 	if !v.GetPaused() {
-		return health.Pass(health.FailoverPaused, "")
+		return health.Pass(healthcode.FailoverPaused, "")
 	}
 
-	c := health.Fail(health.FailoverPaused, "", "Automatic failover is paused.")
+	c := health.Fail(healthcode.FailoverPaused, "", nil).Say("Automatic failover is paused.")
 	if !v.GetServing() { // resuming needs a majority, and the outage's plan says when it helps
 		return c
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	pb "kineshim/proto"
+	"kineshim/status/words"
 )
 
 func TestOwnExclusion_RefersOnlyToAServerThatIsAMember(t *testing.T) {
@@ -13,7 +14,7 @@ func TestOwnExclusion_RefersOnlyToAServerThatIsAMember(t *testing.T) {
 			{Name: "a", Role: "data", Self: true, Reachable: true, State: &pb.NodeState{Void: "restored"}},
 			{Name: "b", Role: "data", Reachable: true, State: &pb.NodeState{Void: otherVoid}},
 		}})
-		text := r.Headline() + strings.Join(r.Do(), "\n")
+		text := words.Headline(r) + strings.Join(r.Do(), "\n")
 		if strings.Contains(text, "status on b") != refers || strings.Contains(text, "on the other server") != refers ||
 			strings.Count(text, "serve --alone --force") != 1 {
 			t.Errorf("b is void for %q: %s", otherVoid, text)

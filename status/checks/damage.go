@@ -10,6 +10,7 @@ import (
 	"kineshim/internal/damage"
 	"kineshim/internal/damage/scope"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	pb "kineshim/proto"
 )
 
@@ -36,12 +37,12 @@ func (v view) intact(n *pb.NodeStatus) health.Condition {
 	switch role := s.GetRole(); {
 	case s.GetDataDamaged():
 	case role == "primary" || role == "standby":
-		return health.Pass(health.DataDamaged, name)
+		return health.Pass(healthcode.DataDamaged, name)
 	default:
-		return health.Unsure(health.DataDamaged, name, "PostgreSQL is "+role+".")
+		return health.Unsure(healthcode.DataDamaged, name, nil).Say("%s", "PostgreSQL is "+role+".")
 	}
 	disk := diskName(i)
-	c := health.Fail(health.DataDamaged, name, "The data on %s is damaged (%s).", name, disk).
+	c := health.Fail(healthcode.DataDamaged, name, nil).Say("The data on %s is damaged (%s).", name, disk).
 		Because(fmt.Sprintf("DATA IS DAMAGED on %s (%s): %s", name, disk, cmp.Or(i.GetDamage(), "see its postgres.log")))
 	if primary := v.Member(v.GetPrimary()); primary != nil {
 		standby := v.Member(v.OtherData(primary.Name))
@@ -57,7 +58,7 @@ func (v view) repaired(n *pb.NodeStatus) health.Condition {
 	name, i := n.GetName(), n.GetState().GetIntegrity()
 	at := time.UnixMilli(max(i.GetRepairedUnixMilli(), i.GetWithdrawnUnixMilli()))
 	if v.now.Sub(at) > repairShownFor {
-		return health.Pass(health.DataRepaired, name)
+		return health.Pass(healthcode.DataRepaired, name)
 	}
 	what := fmt.Sprintf("Damaged data on %s was replaced by a copy from %s.", name, v.OtherData(name))
 	details := fmt.Sprintf("repaired %s; found: %s", showTime(at), i.Repaired)
@@ -65,7 +66,7 @@ func (v view) repaired(n *pb.NodeStatus) health.Condition {
 		what = fmt.Sprintf("The data on %s had failed a check, and passes it now.", name)
 		details = fmt.Sprintf("withdrawn %s; found: %s", showTime(at), i.Withdrawn)
 	}
-	c := health.Fail(health.DataRepaired, name, "%s The disk needs checking (%s).", what, i.Disk)
+	c := health.Fail(healthcode.DataRepaired, name, nil).Say("%s The disk needs checking (%s).", what, i.Disk)
 	c.At = at
 	return c.Because(details).Do(v.checkDisks(n))
 }
@@ -93,10 +94,10 @@ func diskName(i *pb.Integrity) string { return cmp.Or(i.GetDisk(), "its data dir
 func (view) setAside(n *pb.NodeStatus) health.Condition {
 	name, paths := n.GetName(), n.GetState().GetIntegrity().GetSetAside()
 	if len(paths) == 0 {
-		return health.Pass(health.DataSetAside, name)
+		return health.Pass(healthcode.DataSetAside, name)
 	}
 	list := strings.Join(paths, ", ")
-	return health.Fail(health.DataSetAside, name,
+	return health.Fail(healthcode.DataSetAside, name, nil).Say(
 		"%s has kept %s, which may have the only good copy of an application's data.", name, list).
 		Do(fmt.Sprintf("on %s, dump what you need from %s (docs/recover/emergency.md#data-was-set-aside), "+
 			"and then delete it", name, list))
@@ -107,14 +108,14 @@ func (v view) verified(n *pb.NodeStatus) health.Condition {
 	cause := fmt.Sprintf("the data on %s is not verified: %s", name, i.GetScrubError())
 	switch at := i.GetVerifiedUnixMilli(); {
 	case i.GetScrubRemedy() != "":
-		return health.Fail(health.DataUnverified, name, "Some data on %s can't be verified.", name).
+		return health.Fail(healthcode.DataUnverified, name, nil).Say("Some data on %s can't be verified.", name).
 			Because(cause).Do(ScrubRemedy(name, i))
 	case at == 0:
-		return health.Unsure(health.DataUnverified, name, "The data on "+name+" has not passed its first scrub yet.")
+		return health.Unsure(healthcode.DataUnverified, name, nil).Say("%s", "The data on "+name+" has not passed its first scrub yet.")
 	case v.now.Sub(time.UnixMilli(at)) <= verifyOverdue:
-		return health.Pass(health.DataUnverified, name)
+		return health.Pass(healthcode.DataUnverified, name)
 	}
-	c := health.Fail(health.DataUnverified, name, "The data on %s has not been verified for over two days.", name)
+	c := health.Fail(healthcode.DataUnverified, name, nil).Say("The data on %s has not been verified for over two days.", name)
 	if i.GetScrubError() != "" {
 		c = c.Because(cause)
 	}

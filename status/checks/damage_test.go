@@ -5,8 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	pb "kineshim/proto"
+	"kineshim/status/collector"
 )
 
 func TestAdvice_Damage(t *testing.T) {
@@ -95,7 +96,7 @@ func TestAdvice_Damage(t *testing.T) {
 				t.Errorf("%s: %q in:\n%s", name, unwanted, got)
 			}
 		}
-		if n := len(collect(st).Get(health.DataDamaged, "a").Remedy); n > 4 {
+		if n := len(collect(st).Get(healthcode.DataDamaged, "a").Remedy); n > 4 {
 			t.Errorf("%s: an alarm can't hold %d entries", name, n)
 		}
 	}
@@ -107,12 +108,12 @@ func TestAdvice_NamesASlowCheckAfterTenMinutes(t *testing.T) {
 		{Name: "a", Reachable: true, InSync: true, State: &pb.NodeState{Role: "primary", DataComplete: true}},
 		{Name: "b", Reachable: true, State: &pb.NodeState{Role: "standby", DataDamaged: true, Integrity: checking}},
 	}}
-	members := []health.Member{{Name: "a", Server: true, Primary: true}, {Name: "b", Server: true}}
-	collector, began := health.Collector{Self: "a"}, time.Now()
+	members := []collector.Member{{Name: "a", Server: true, Primary: true}, {Name: "b", Server: true}}
+	collector, began := collector.Collector{Self: "a"}, time.Now()
 
 	for minutes := range 12 {
 		now := began.Add(time.Duration(minutes) * time.Minute)
-		remedy := collector.Collect(now, Datastore(st, now), members).Get(health.DataDamaged, "b").Remedy
+		remedy := collector.Collect(now, Datastore(st, now), members).Get(healthcode.DataDamaged, "b").Remedy
 
 		named := strings.Contains(strings.Join(remedy, "\n"), "waits for a check of the data on b")
 		if want := minutes >= 10; named != want {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	pb "kineshim/proto"
 )
 
@@ -19,14 +20,14 @@ func TestAdvice_NamesBothDisksUnlessOnlyWALIsLost(t *testing.T) {
 		code    health.Code
 		both    bool
 	}{
-		"a stale page":     {found("file_scrub"), health.DataDamaged, true},
-		"wrong keys":       {found("table_load"), health.DataDamaged, true},
-		"after the repair": {&pb.Integrity{RepairedUnixMilli: time.Now().UnixMilli()}, health.DataRepaired, true},
-		"lost WAL":         {found("lost_wal"), health.DataDamaged, false},
+		"a stale page":     {found("file_scrub"), healthcode.DataDamaged, true},
+		"wrong keys":       {found("table_load"), healthcode.DataDamaged, true},
+		"after the repair": {&pb.Integrity{RepairedUnixMilli: time.Now().UnixMilli()}, healthcode.DataRepaired, true},
+		"lost WAL":         {found("lost_wal"), healthcode.DataDamaged, false},
 	} {
 		c.standby.Disk = "/dev/sdb"
 		a := &pb.NodeState{Role: "primary", Integrity: &pb.Integrity{Disk: "/dev/sda"}}
-		b := &pb.NodeState{Role: "standby", DataDamaged: c.code == health.DataDamaged, Integrity: c.standby}
+		b := &pb.NodeState{Role: "standby", DataDamaged: c.code == healthcode.DataDamaged, Integrity: c.standby}
 		st := &pb.StatusResponse{Primary: "a", Leader: "a", Nodes: []*pb.NodeStatus{
 			{Name: "a", Reachable: true, InSync: true, State: a}, {Name: "b", Reachable: true, State: b},
 		}}

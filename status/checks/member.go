@@ -7,13 +7,14 @@ import (
 
 	"kineshim/internal/cli/witnesspipe"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/netio/dialfailure"
 	pb "kineshim/proto"
 )
 
 func (v view) reachable(n *pb.NodeStatus) health.Condition {
 	if n.GetReachable() || n.GetSelf() || v.isArmed() {
-		return health.Pass(health.MemberUnreachable, n.GetName())
+		return health.Pass(healthcode.MemberUnreachable, n.GetName())
 	}
 	if leader := n.GetUnreachableFrom(); leader != "" {
 		return cutLink(leader, n.GetName())
@@ -25,7 +26,7 @@ func (v view) reachable(n *pb.NodeStatus) health.Condition {
 		return cutLink(v.GetNode(), n.GetName()).Because(failure.Evidence())
 	}
 
-	c := health.Unreachable(n.GetName(), dialed.Server)
+	c := healthcode.Unreachable(n.GetName(), dialed.Server)
 	if n.GetRemote() {
 		c.Remedy = slices.Insert(c.Remedy, 0, "check this site's uplink, and that it reaches "+n.GetRemoteAddress())
 	}
@@ -33,7 +34,7 @@ func (v view) reachable(n *pb.NodeStatus) health.Condition {
 	switch {
 	case !n.GetState().GetLeaving():
 		return failure.Explain(c, v.GetNode(), dialed)
-	case n.GetHeardMs() >= c.Code.Check().Grace.Milliseconds():
+	case n.GetHeardMs() >= healthcode.Lookup(c.Code).Grace.Milliseconds():
 		c.Summary = n.GetName() + " is unreachable, because it was shut down."
 		c.Remedy = []string{
 			fmt.Sprintf("switch %s on. If it is running, on %[1]s: systemctl status kineshim", n.GetName()),
@@ -49,7 +50,7 @@ func (v view) reachable(n *pb.NodeStatus) health.Condition {
 
 // cutLink is for a member that the third one still reaches, and so needs no restart or replacement.
 func cutLink(from, to string) health.Condition {
-	return health.Fail(health.MemberUnreachable, to, "%s is unreachable from %s.", to, from).Do(checkLink(from, to))
+	return health.Fail(healthcode.MemberUnreachable, to, nil).Say("%s is unreachable from %s.", to, from).Do(checkLink(from, to))
 }
 
 func checkLink(from, to string) string {
@@ -58,28 +59,28 @@ func checkLink(from, to string) string {
 
 func (v view) included(n *pb.NodeStatus) health.Condition {
 	name := n.GetName()
-	switch exclusion := health.Exclusion(n.GetExclusion()); {
+	switch exclusion := healthcode.Exclusion(n.GetExclusion()); {
 	case n.GetState().GetVoid() != "" && (n.GetReachable() || n.GetSelf()):
-		return health.Fail(health.MemberExcluded, name, "%s is no longer a member of the cluster.", name).
+		return health.Fail(healthcode.MemberExcluded, name, nil).Say("%s is no longer a member of the cluster.", name).
 			Do(fmt.Sprintf("replace %s, on the other server: shimctl node replace %[1]s. If no other data node is left: "+
 				"on %[1]s, shimctl serve --alone --force", name))
 	case exclusion == "" || v.isArmed():
-		return health.Pass(health.MemberExcluded, name)
-	case exclusion == health.NotJoined && n.GetRemote():
-		return health.Fail(health.MemberExcluded, name, "%s has not joined yet.", name).Do(
+		return health.Pass(healthcode.MemberExcluded, name)
+	case exclusion == healthcode.NotJoined && n.GetRemote():
+		return health.Fail(healthcode.MemberExcluded, name, nil).Say("%s has not joined yet.", name).Do(
 			fmt.Sprintf("join %s, on either server: %s", name, witnesspipe.Command(n.GetRemoteAddress(), false)),
 			fmt.Sprintf("if that has succeeded, check that raftwitness is running, and that the firewalls admit "+
 				"connections to %s", n.GetRemoteAddress()))
-	case exclusion == health.NotJoined:
+	case exclusion == healthcode.NotJoined:
 		program, replace := "kineshim", "shimctl node replace"
 		if n.GetRole() == pb.WitnessRole {
 			program, replace = "raftwitness", "shimctl witness replace"
 		}
-		return health.Fail(health.MemberExcluded, name, "%s has not joined yet.", name).
+		return health.Fail(healthcode.MemberExcluded, name, nil).Say("%s has not joined yet.", name).
 			Do(fmt.Sprintf("join %s: on its machine, run the command that %s printed (%s join)", name, replace, program))
 	}
 
-	c := health.Fail(health.MemberExcluded, name, "%s takes no part in the cluster.", name)
+	c := health.Fail(healthcode.MemberExcluded, name, nil).Say("%s takes no part in the cluster.", name)
 	explanation := name + ": " + n.GetHealth()
 	if v.lacksMajority() && !v.GetServing() { // it usually advises a replacement, which needs a majority
 		return c.Because(explanation)
@@ -91,14 +92,14 @@ func (v view) postgres(n *pb.NodeStatus) health.Condition {
 	name, s := n.GetName(), n.GetState()
 	role, p := s.GetRole(), s.GetProgress()
 	if failure := rejoinFailure(n); role == "standby" && failure != "" && name != v.GetPrimary() && !v.isArmed() {
-		return health.Fail(health.PostgresNotReady, name, "PostgreSQL on %s can't rejoin yet.", name).
+		return health.Fail(healthcode.PostgresNotReady, name, nil).Say("PostgreSQL on %s can't rejoin yet.", name).
 			Because(name+": "+failure).
 			Wait("wait: "+name+" retries automatically", fixRejoin(name, failure), "")
 	}
 	if role == "primary" || role == "standby" || v.isArmed() {
-		return health.Pass(health.PostgresNotReady, name)
+		return health.Pass(healthcode.PostgresNotReady, name)
 	}
-	c := health.Fail(health.PostgresNotReady, name, "PostgreSQL on %s is %s.", name, role)
+	c := health.Fail(healthcode.PostgresNotReady, name, nil).Say("PostgreSQL on %s is %s.", name, role)
 	readLog := fmt.Sprintf("read kineshim's log on %s (journalctl -u kineshim)", name)
 	wait := fmt.Sprintf("PostgreSQL on %s is %s", name, role)
 	switch {
@@ -140,24 +141,24 @@ func fixRejoin(node, failure string) string {
 func (v view) takeover(n *pb.NodeStatus) health.Condition {
 	name := n.GetName()
 	if len(n.GetState().GetTakeoverProblems()) == 0 || !n.GetInSync() || v.isArmed() {
-		return health.Pass(health.TakeoverBlocked, name)
+		return health.Pass(healthcode.TakeoverBlocked, name)
 	}
-	return health.Fail(health.TakeoverBlocked, name, "%s could not take over.", name).
+	return health.Fail(healthcode.TakeoverBlocked, name, nil).Say("%s could not take over.", name).
 		Do(fmt.Sprintf("if this persists, on %s: sudo shimctl doctor", name))
 }
 
 func (view) disk(n *pb.NodeStatus) health.Condition {
 	name, s := n.GetName(), n.GetState()
 	if !s.GetDiskFailing() && !s.GetDiskLow() && !s.GetDiskFull() {
-		return health.Pass(health.DiskTrouble, name)
+		return health.Pass(healthcode.DiskTrouble, name)
 	}
-	return health.Disk(name, !s.GetDiskFailing()).Because(name + ": " + s.GetDiskTrouble())
+	return healthcode.Disk(name, !s.GetDiskFailing()).Because(name + ": " + s.GetDiskTrouble())
 }
 
 func (view) lostWrites(n *pb.NodeStatus) health.Condition {
 	name, saved := n.GetName(), n.GetState().GetLostWrites()
 	if saved == "" {
-		return health.Pass(health.WritesLost, name)
+		return health.Pass(healthcode.WritesLost, name)
 	}
 
 	var summary string
@@ -171,6 +172,6 @@ func (view) lostWrites(n *pb.NodeStatus) health.Condition {
 		summary, detail = "Writes may have been lost, and %s has saved what it had.", "WRITES MAY HAVE BEEN LOST: "+detail
 	}
 
-	return health.Fail(health.WritesLost, name, summary, name).Because(detail).
+	return health.Fail(healthcode.WritesLost, name, nil).Say(summary, name).Because(detail).
 		Do(fmt.Sprintf("on %s: sudo shimctl lost-writes list, and then recover or discard them", name))
 }

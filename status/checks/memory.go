@@ -5,6 +5,7 @@ import (
 
 	"kineshim/internal/bytesize"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/kineshim/native/quota"
 )
 
@@ -15,7 +16,7 @@ func Memory(u quota.Usage) health.Report {
 
 // MemoryUnmeasured returns the same checks for a standby, or for kine's engine.
 func MemoryUnmeasured(usesKine bool) (all health.Report) {
-	for _, code := range []health.Code{health.KeysRefused, health.KeysNearLimit, health.CompactionMissing} {
+	for _, code := range []health.Code{healthcode.KeysRefused, healthcode.KeysNearLimit, healthcode.CompactionMissing} {
 		c := health.NotSupported(code, "") // the primary's result replaces it
 		if usesKine {                      // kine keeps no keys in memory, and compacts by itself
 			c = health.Pass(code, "")
@@ -28,16 +29,16 @@ func MemoryUnmeasured(usesKine bool) (all health.Report) {
 
 func keysRefused(u quota.Usage) health.Condition {
 	if !u.Refusing {
-		return health.Pass(health.KeysRefused, "")
+		return health.Pass(healthcode.KeysRefused, "")
 	}
-	return explainUsage(health.Fail(health.KeysRefused, "", "New keys are refused, because memory is short."), u)
+	return explainUsage(health.Fail(healthcode.KeysRefused, "", nil).Say("New keys are refused, because memory is short."), u)
 }
 
 func keysNearLimit(u quota.Usage) health.Condition {
 	if !u.NearLimit {
-		return health.Pass(health.KeysNearLimit, "")
+		return health.Pass(healthcode.KeysNearLimit, "")
 	}
-	return explainUsage(health.Fail(health.KeysNearLimit, "", "The keys are outgrowing the servers' memory."), u)
+	return explainUsage(health.Fail(healthcode.KeysNearLimit, "", nil).Say("The keys are outgrowing the servers' memory."), u)
 }
 
 func explainUsage(c health.Condition, u quota.Usage) health.Condition {
@@ -57,10 +58,10 @@ func explainUsage(c health.Condition, u quota.Usage) health.Condition {
 
 func compactionMissing(u quota.Usage) health.Condition {
 	if u.Uncompacted == 0 {
-		return health.Pass(health.CompactionMissing, "")
+		return health.Pass(healthcode.CompactionMissing, "")
 	}
 
-	return health.Fail(health.CompactionMissing, "", "Nobody compacts the history, so it keeps growing.").
+	return health.Fail(healthcode.CompactionMissing, "", nil).Say("Nobody compacts the history, so it keeps growing.").
 		Because(fmt.Sprintf("clients have been writing for %.0f minutes without a compaction. The history takes %s "+
 			"of memory, and more on disk", u.Uncompacted.Minutes(), bytesize.Format(u.Size.History))).
 		Do("remove etcd-compaction-interval from kube-apiserver-arg in k3s's configuration, and restart k3s",

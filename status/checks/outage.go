@@ -7,6 +7,7 @@ import (
 
 	"kineshim/internal/damage/scope"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	pb "kineshim/proto"
 )
 
@@ -20,7 +21,7 @@ const longElection = 20 * time.Second
 func (v view) withPlan(c health.Condition) health.Condition {
 	// A refused server is running and has its data, so nothing has to be given up.
 	if refused := RefusedServer(v.StatusResponse); refused != nil {
-		return c.Do(UpgradeRefused(refused)).AsPlan("")
+		return healthcode.AsPlan(c.Do(UpgradeRefused(refused)), "")
 	}
 
 	isNew := v.GetPrimary() == "" && !v.Member(v.GetNode()).GetState().GetDataComplete()
@@ -43,7 +44,7 @@ func (v view) withPlan(c health.Condition) health.Condition {
 	if isNew {
 		return c
 	}
-	return c.AsPlan(v.lastResort())
+	return healthcode.AsPlan(c, v.lastResort())
 }
 
 // isElecting reports whether a majority is running without a leader.
@@ -130,18 +131,18 @@ func (v view) withoutBothOthers() string {
 	switch {
 	case hasUsableCopy(self):
 		return fmt.Sprintf("only if %s, give up any writes that %s lacks (the command first shows the loss, and how "+
-			"to confirm it). On %[2]s: sudo shimctl serve --alone", health.BothLost(other, v.WitnessName()), self.GetName())
+			"to confirm it). On %[2]s: sudo shimctl serve --alone", healthcode.BothLost(other, v.WitnessName()), self.GetName())
 	case self.GetName() == v.GetPrimary(): // the remedy for its damage has the choices
 		return ""
 	}
-	return health.RecoverFromBackup(other + " is permanently lost")
+	return healthcode.RecoverFromBackup(other + " is permanently lost")
 }
 
 // withoutPrimary is the last resort of a standby that reaches only the witness.
 func (v view) withoutPrimary(primary, standby *pb.NodeStatus) string {
 	lost, state := primary.GetName()+" is permanently lost", standby.GetState()
 	if !hasUsableCopy(standby) {
-		return health.RecoverFromBackup(lost)
+		return healthcode.RecoverFromBackup(lost)
 	}
 
 	waits := state.GetSnapshotPending() || state.AwaitsWALCheck()

@@ -6,13 +6,14 @@ import (
 	"strings"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	pb "kineshim/proto"
 )
 
 func (v view) split(n *pb.NodeStatus) health.Condition {
 	name, others := n.GetName(), n.GetState().GetSplitFrom()
 	if len(others) == 0 {
-		return health.Pass(health.ClusterSplit, name)
+		return health.Pass(healthcode.ClusterSplit, name)
 	}
 	return splitCondition(name, others).Do(v.splitAdvice(n)...)
 }
@@ -29,7 +30,7 @@ func (v view) otherSideOfSplit() []health.Condition {
 }
 
 func splitCondition(name string, others []string) health.Condition {
-	return health.Fail(health.ClusterSplit, name, "THE CLUSTER IS SPLIT: %s has another history than %s.",
+	return health.Fail(healthcode.ClusterSplit, name, nil).Say("THE CLUSTER IS SPLIT: %s has another history than %s.",
 		name, strings.Join(others, " and ")).
 		Because("a member was copied, and both sides may have acknowledged writes")
 }

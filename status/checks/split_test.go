@@ -5,8 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	pb "kineshim/proto"
+	"kineshim/status/collector"
 )
 
 // splitStatus is the status on one side of a split.
@@ -18,7 +19,7 @@ func splitStatus(self, other string, hasMajority bool) *pb.StatusResponse {
 
 	return &pb.StatusResponse{Node: self, Primary: self, Serving: hasMajority, Nodes: []*pb.NodeStatus{
 		{Name: self, Self: true, Reachable: true, State: state},
-		{Name: other, Exclusion: string(health.Refused)},
+		{Name: other, Exclusion: string(healthcode.Refused)},
 		{Name: "w", Role: pb.WitnessRole, Reachable: hasMajority},
 	}}
 }
@@ -29,15 +30,15 @@ func TestSplit_OtherServersReportAddsNoAdvice(t *testing.T) {
 		members := Members(st)
 		members[1].Answered, members[1].Report = true, Report(splitStatus("b", "a", c.other))
 
-		collector := health.Collector{Self: "a"}
+		collector := collector.Collector{Self: "a"}
 		r := collector.Collect(now, Datastore(st, now), members)
 		own := view{st, now}.splitAdvice(st.Nodes[0])
-		for _, step := range members[1].Report.Get(health.ClusterSplit, "b").Remedy {
+		for _, step := range members[1].Report.Get(healthcode.ClusterSplit, "b").Remedy {
 			if slices.Contains(r.Do(), step) && !slices.Contains(own, step) {
 				t.Errorf("majorities %+v: the status on a advises %q, beside %q", c, step, own)
 			}
 		}
-		if !r.Get(health.ClusterSplit, "a").Fails() || !r.Get(health.ClusterSplit, "b").Fails() {
+		if !r.Get(healthcode.ClusterSplit, "a").Fails() || !r.Get(healthcode.ClusterSplit, "b").Fails() {
 			t.Errorf("majorities %+v: the problems are %v; want a split of both servers", c, r.Problems().Keys())
 		}
 	}

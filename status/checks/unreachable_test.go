@@ -7,7 +7,9 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	pb "kineshim/proto"
+	"kineshim/status/collector"
 )
 
 func TestReachable_ShowsTheEvidence(t *testing.T) {
@@ -30,7 +32,7 @@ func TestReachable_ShowsTheEvidence(t *testing.T) {
 		for _, n := range members {
 			n.DialFailure, n.DialAddress = kind, "host:2384"
 			st := &pb.StatusResponse{Node: "a", Nodes: []*pb.NodeStatus{n}}
-			c := health.Report(Datastore(st, time.Now())).Get(health.MemberUnreachable, n.Name)
+			c := health.Report(Datastore(st, time.Now())).Get(healthcode.MemberUnreachable, n.Name)
 
 			text := strings.Join(slices.Concat(c.Details, c.Remedy), "\n")
 			isMissing := func(words string) bool { return !strings.Contains(text, words) }
@@ -51,11 +53,11 @@ func TestOutagePlan_ChecksEachMachineOnceBeforeDoctor(t *testing.T) {
 				{Name: "b", Self: true, Reachable: true, State: &pb.NodeState{Role: "standby", DataComplete: true}},
 				{Name: "w", Role: pb.WitnessRole, DialFailure: ofWitness, DialAddress: "w:2384"},
 			}}
-			report := (&health.Collector{Self: "b"}).Collect(time.Now(), Datastore(st, time.Now()), Members(st))
+			report := (&collector.Collector{Self: "b"}).Collect(time.Now(), Datastore(st, time.Now()), Members(st))
 
 			// The safe step, one step for each machine, doctor, the last resort and the page.
 			plan := report.Get(health.DatastoreUnavailable, "").Remedy
-			if len(plan) != 6 || plan[3] != health.NarrowDown {
+			if len(plan) != 6 || plan[3] != healthcode.NarrowDown {
 				t.Errorf("%s, %s: plan = %q, want 6 steps, with doctor as the fourth", ofPrimary, ofWitness, plan)
 			}
 		}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/version"
 	pb "kineshim/proto"
 )
@@ -31,7 +32,7 @@ func RequireRecentVersions(st *pb.StatusResponse) error {
 
 // RefusedServer returns the server that the reporting one refuses for its version; nil if there is none.
 func RefusedServer(st *pb.StatusResponse) *pb.NodeStatus {
-	if other := st.Member(st.OtherData(st.GetNode())); health.Exclusion(other.GetExclusion()) == health.TooOld {
+	if other := st.Member(st.OtherData(st.GetNode())); healthcode.Exclusion(other.GetExclusion()) == healthcode.TooOld {
 		return other
 	}
 	return nil
@@ -48,7 +49,7 @@ func UpgradeRefused(server *pb.NodeStatus) string {
 
 func (v view) current(n *pb.NodeStatus) health.Condition {
 	name := n.GetName()
-	outdated := health.Fail(health.MemberOutdated, name, "%s runs a version that is too old.", name)
+	outdated := health.Fail(healthcode.MemberOutdated, name, nil).Say("%s runs a version that is too old.", name)
 
 	switch {
 	case n == RefusedServer(v.StatusResponse):
@@ -57,5 +58,5 @@ func (v view) current(n *pb.NodeStatus) health.Condition {
 		return outdated.Do(fmt.Sprintf(
 			"install the other members' version on %s and restart it, so that it can rejoin (shimctl upgrade-check)", name))
 	}
-	return health.Pass(health.MemberOutdated, name)
+	return health.Pass(healthcode.MemberOutdated, name)
 }

@@ -20,6 +20,7 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/timers"
 	pb "kineshim/proto"
 )
@@ -80,7 +81,7 @@ func (c *Checker) check(ctx context.Context) (_ health.Condition, pause time.Dur
 	defer cancel()
 	cfg := c.Config()
 	if len(cfg.VIPs) == 0 {
-		return health.Pass(health.PortBlocked, cfg.Name), checkEvery
+		return health.Pass(healthcode.PortBlocked, cfg.Name), checkEvery
 	}
 	keys := sharedPorts(cfg)
 	ports := slices.AppendSeq(slices.Clone(webPorts), maps.Keys(keys))
@@ -92,8 +93,8 @@ func (c *Checker) check(ctx context.Context) (_ health.Condition, pause time.Dur
 	}
 	if err != nil {
 		c.blockedFor = nil
-		return health.Unsure(health.PortBlocked, cfg.Name,
-			"The servers can't probe each other: "+status.Convert(err).Message()), retryEvery
+		return health.Unsure(healthcode.PortBlocked, cfg.Name, nil).Say(
+			"%s", "The servers can't probe each other: "+status.Convert(err).Message()), retryEvery
 	}
 
 	blocked := blockedOnlyHere(keys, here.GetFiltered(), there)
@@ -121,7 +122,7 @@ func (c *Checker) judge(ctx context.Context, cfg config.Node, keys map[uint32]st
 	before := c.blockedFor
 	c.blockedFor = map[uint32]int{}
 
-	result := health.Fail(health.PortBlocked, cfg.Name, "A firewall on %s blocks a port that clients need.", cfg.Name)
+	result := health.Fail(healthcode.PortBlocked, cfg.Name, nil).Say("A firewall on %s blocks a port that clients need.", cfg.Name)
 	doubt := ""
 	for _, port := range blocked {
 		purpose, ours := keys[port]
@@ -145,7 +146,7 @@ func (c *Checker) judge(ctx context.Context, cfg config.Node, keys map[uint32]st
 	}
 
 	if len(result.Details) == 0 && doubt != "" {
-		return health.Unsure(health.PortBlocked, cfg.Name, doubt)
+		return health.Unsure(healthcode.PortBlocked, cfg.Name, nil).Say("%s", doubt)
 	}
 	return result.PassIfEmpty()
 }

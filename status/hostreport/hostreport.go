@@ -20,6 +20,7 @@ import (
 
 	"kineshim/internal/fsutil"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	pb "kineshim/proto"
 )
 
@@ -28,7 +29,7 @@ type Store struct {
 	pb.UnimplementedHostChecksControlServer
 	self, dataDir string
 	// checks are those that a unit runs.
-	checks []health.Check
+	checks []healthcode.Check
 
 	mu        sync.Mutex // guards the fields below
 	results   map[health.Code]result
@@ -43,7 +44,7 @@ type result struct {
 // Open returns the store of the server named self.
 func Open(self, dataDir string) *Store {
 	s := &Store{self: self, dataDir: dataDir, results: map[health.Code]result{}, installed: map[string]bool{}}
-	for _, check := range health.Checks {
+	for _, check := range healthcode.Checks {
 		if check.Unit != "" {
 			s.checks = append(s.checks, check)
 			s.installed[check.Unit] = s.hasMarker(check.Unit)
@@ -62,10 +63,10 @@ func (s *Store) hasMarker(unit string) bool {
 // Submit implements the RPC. It skips the codes of a later release, whose shimctl is installed before the
 // daemon restarts.
 func (s *Store) Submit(_ context.Context, in *pb.SubmitConditionsRequest) (*pb.SubmitConditionsResponse, error) {
-	known := pb.ReportOf(in.GetConditions()).Where(func(c health.Condition) bool { return c.Code.Check().Unit != "" })
+	known := pb.ReportOf(in.GetConditions()).Where(func(c health.Condition) bool { return healthcode.Lookup(c.Code).Unit != "" })
 	s.keep(known, time.Duration(in.GetValidMs())*time.Millisecond)
 	for _, c := range known {
-		if unit := c.Code.Check().Unit; !s.hasMarker(unit) {
+		if unit := healthcode.Lookup(c.Code).Unit; !s.hasMarker(unit) {
 			if err := fsutil.WriteDurably(s.marker(unit), nil, 0o600); err != nil {
 				return nil, status.Errorf(codes.Internal, "record that %s is installed: %v", unit, err)
 			}
@@ -80,12 +81,12 @@ func (s *Store) keep(all health.Report, validFor time.Duration) {
 	for _, c := range all {
 		c.Subject = s.subject(c.Code)
 		s.results[c.Code] = result{c, time.Now().Add(validFor)}
-		s.installed[c.Code.Check().Unit] = true
+		s.installed[healthcode.Lookup(c.Code).Unit] = true
 	}
 }
 
 func (s *Store) subject(code health.Code) string {
-	if code.Check().Scope == health.Cluster {
+	if healthcode.Lookup(code).Scope == healthcode.Cluster {
 		return ""
 	}
 	return s.self
@@ -103,8 +104,8 @@ func (s *Store) Conditions() []health.Condition {
 		case time.Now().Before(r.expires):
 			all = append(all, r.condition)
 		case s.installed[check.Unit]:
-			all = append(all, health.Unsure(check.Code, s.subject(check.Code),
-				fmt.Sprintf("%s has not reported lately. On %s, see journalctl -u %[1]s, and run: "+
+			all = append(all, health.Unsure(check.Code, s.subject(check.Code), nil).Say(
+				"%s", fmt.Sprintf("%s has not reported lately. On %s, see journalctl -u %[1]s, and run: "+
 					"sudo systemctl start %[1]s.timer %[1]s", check.Unit, s.self)))
 		default:
 			all = append(all, health.NotSupported(check.Code, s.subject(check.Code)))

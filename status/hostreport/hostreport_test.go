@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	pb "kineshim/proto"
 )
 
@@ -19,20 +20,20 @@ func TestStore_OldResultsAreUnknown(t *testing.T) {
 				t.Errorf("%s: %+v", when, c)
 			}
 		}
-		require("never installed", health.UnitDisabled, health.Unknown, true)
+		require("never installed", healthcode.UnitDisabled, health.Unknown, true)
 		_, err := s.Submit(t.Context(), &pb.SubmitConditionsRequest{ValidMs: 1000, Conditions: pb.Conditions(health.Report{
-			health.Pass(health.UnitDisabled, "node2"), health.Pass(health.DataDamaged, ""), health.Pass("later", ""),
+			health.Pass(healthcode.UnitDisabled, "node2"), health.Pass(healthcode.DataDamaged, ""), health.Pass("later", ""),
 		})})
 		if err != nil {
 			t.Fatal(err)
 		}
-		require("submitted", health.UnitDisabled, health.OK, false)
-		require("omitted", health.RenewalDue, health.Unknown, false)
-		require("of another unit", health.ImageMissing, health.Unknown, true)
-		require("one of the daemon's", health.DataDamaged, health.Unknown, false)
+		require("submitted", healthcode.UnitDisabled, health.OK, false)
+		require("omitted", healthcode.RenewalDue, health.Unknown, false)
+		require("of another unit", healthcode.ImageMissing, health.Unknown, true)
+		require("one of the daemon's", healthcode.DataDamaged, health.Unknown, false)
 		time.Sleep(time.Second)
-		require("expired", health.UnitDisabled, health.Unknown, false)
+		require("expired", healthcode.UnitDisabled, health.Unknown, false)
 		s = Open("node1", dir)
-		require("after a restart", health.UnitDisabled, health.Unknown, false)
+		require("after a restart", healthcode.UnitDisabled, health.Unknown, false)
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // EngineRestarted is the code of an event that no check reports.
@@ -46,7 +47,7 @@ func (e *Events) Latest() Log {
 }
 
 func (f Fault) isEvent() bool {
-	return f.Code == EngineRestarted || f.Code == health.DatabaseDisconnected
+	return f.Code == EngineRestarted || f.Code == healthcode.DatabaseDisconnected
 }
 
 // events describes the incident's events, with one line for those that are alike.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/record"
 )
 
@@ -15,8 +15,8 @@ func TestEvents_EachIsToldOnce(t *testing.T) {
 		events.Add(EngineRestarted, "node1", summary, at(0))
 		log = log.Merge(events.Latest(), at(0))
 	}
-	events.Add(health.DatabaseDisconnected, "node1", "disconnected jobs", at(0))
-	events.Add(health.DatabaseDisconnected, "node1", "disconnected chat", at(0))
+	events.Add(healthcode.DatabaseDisconnected, "node1", "disconnected jobs", at(0))
+	events.Add(healthcode.DatabaseDisconnected, "node1", "disconnected chat", at(0))
 	log = log.Merge(events.Latest(), at(1)).Merge(events.Latest(), at(2))
 
 	var got [][]string

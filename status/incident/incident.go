@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/record"
 )
 
@@ -45,22 +46,22 @@ func (l Log) confirmed() Log {
 // refutes reports whether the other members were together while f's observer was isolated. Their account counts.
 func (l Log) refutes(f Fault) bool {
 	return f.Isolated != "" && f.Subject != f.Isolated && slices.ContainsFunc(l, func(o Fault) bool {
-		return o.Code == health.MemberUnreachable && o.Subject == f.Isolated && o.Isolated == "" &&
+		return o.Code == healthcode.MemberUnreachable && o.Subject == f.Isolated && o.Isolated == "" &&
 			o.From.Sub(f.From) < detection && o.endsAfter(latest(f.From, f.Until.Add(-detection)))
 	})
 }
 
 // topic separates upkeep, such as backups, from availability, which is "".
 func (f Fault) topic() string {
-	if f.Code == health.DatabaseDisconnected {
-		return health.DatabaseRefused.Check().Alarm
+	if f.Code == healthcode.DatabaseDisconnected {
+		return healthcode.Lookup(healthcode.DatabaseRefused).Alarm
 	}
 	if f.Code == EngineRestarted {
 		return ""
 	}
 
-	check := f.Code.Check()
-	if check.Explains || check.Impact.Rank() >= health.NotArmed.Rank() || check.Alarm == health.PodsWaiting.Check().Alarm {
+	check := healthcode.Lookup(f.Code)
+	if check.Explains || check.Impact.Rank() >= health.NotArmed.Rank() || check.Alarm == healthcode.Lookup(healthcode.PodsWaiting).Alarm {
 		return ""
 	}
 	return check.Alarm
@@ -113,11 +114,11 @@ func (in Incident) Story(r *record.Record, now time.Time) []string {
 			down = append(down, "the datastore, "+length)
 		case f.Code == health.FailoverNotArmed:
 			risk = append(risk, "no automatic failover, "+length)
-		case f.Code == health.ServerSwitchedOff:
+		case f.Code == healthcode.ServerSwitchedOff:
 			done = append(done, "kineshim switched "+f.Subject+" off")
-		case f.Code == health.MaintenanceLifted:
+		case f.Code == healthcode.MaintenanceLifted:
 			done = append(done, summary)
-		case f.Code == health.MemberUnreachable:
+		case f.Code == healthcode.MemberUnreachable:
 			failed = append(failed, f.Subject+" was unreachable, "+length)
 		default:
 			failed = append(failed, summary+" ("+length+")")
@@ -190,7 +191,7 @@ func (in Incident) Remedies(r health.Report) []string {
 	open := r.Where(func(c health.Condition) bool {
 		return slices.ContainsFunc(faultsOf(c, time.Time{}), func(f Fault) bool { return Log(in).open(f) >= 0 })
 	})
-	causes := open.Where(func(c health.Condition) bool { return c.Code.Check().Explains })
+	causes := open.Where(func(c health.Condition) bool { return healthcode.Lookup(c.Code).Explains })
 	return append(causes, open...).Do()
 }
 

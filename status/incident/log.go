@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/appstatus"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/record"
 )
 
@@ -58,7 +60,7 @@ func (f Fault) endAt(t time.Time) time.Time { return latest(f.From.Add(Precision
 func (f Fault) key() string { return cmp.Or(f.Application, string(f.Code)+" "+f.Subject) }
 
 func (f Fault) isLostServer(r *record.Record) bool {
-	return f.Code == health.MemberUnreachable &&
+	return f.Code == healthcode.MemberUnreachable &&
 		slices.ContainsFunc(r.Members, func(m record.Member) bool { return m.Name == f.Subject && m.Role == record.Data })
 }
 
@@ -80,7 +82,7 @@ func (l Log) Observe(o Observation) Log {
 	l = slices.Clone(l)
 	var current Log
 	for _, c := range slices.Backward(o.Report) { // a lost server comes before its applications
-		partOfSite := c.Code == health.MemberUnreachable && o.Report.SiteUnreachable()
+		partOfSite := c.Code == healthcode.MemberUnreachable && healthcode.IsSiteUnreachable(o.Report)
 		if isWorthRecording(c) && !partOfSite && !l.isOrdinaryStart(c, o.Now) {
 			current = append(current, faultsOf(c, o.Now)...)
 		}
@@ -109,7 +111,7 @@ func (l Log) Observe(o Observation) Log {
 // isOrdinaryStart reports whether k3s is still expected to start, and no fault has led to that, as
 // during the installation. If it takes too long, it is recorded from its beginning.
 func (l Log) isOrdinaryStart(c health.Condition, now time.Time) bool {
-	isStarting := c.Waiting && (c.Code == health.NodeNotReady || c.Code == health.KubernetesUnreachable)
+	isStarting := c.Waiting && (c.Code == healthcode.NodeNotReady || c.Code == healthcode.KubernetesUnreachable)
 	followsFault := slices.ContainsFunc(l, func(f Fault) bool { return f.endsAfter(now.Add(-c.Age - detection)) })
 	return isStarting && !followsFault
 }
@@ -120,17 +122,17 @@ func isWorthRecording(c health.Condition) bool {
 		return true
 	case !c.Fails() || c.Unsupported || c.Impact == health.Notice:
 		return false
-	case c.ImpliedBy != "" && c.Code != health.MemberUnreachable:
+	case c.ImpliedBy != "" && c.Code != healthcode.MemberUnreachable:
 		return false
-	case c.Impact.Rank() >= health.NotArmed.Rank(), c.Code == health.NodeNotReady, c.Code == health.KubernetesUnreachable:
+	case c.Impact.Rank() >= health.NotArmed.Rank(), c.Code == healthcode.NodeNotReady, c.Code == healthcode.KubernetesUnreachable:
 		return c.Age >= minAge
 	}
-	return c.Code.Check().Alarm != "" && c.IsDue()
+	return healthcode.Lookup(c.Code).Alarm != "" && healthcode.IsDue(c)
 }
 
 func faultsOf(c health.Condition, now time.Time) (all Log) {
 	from := stamp(now.Add(-c.Age))
-	if c.SiteUnreachable {
+	if c.Get(healthcode.SiteUnreachable) {
 		return Log{{Code: siteUnreachable, Summary: c.Observer + " could not reach the site.", From: from}}
 	}
 	if len(c.Applications) == 0 {
@@ -174,12 +176,12 @@ func (l Log) startOf(f Fault, o Observation) time.Time {
 // recovery reports whether a fault that the report doesn't list is known to be over, and since how long.
 func (f Fault) recovery(r health.Report) (ago time.Duration, over bool) {
 	if f.Application != "" {
-		_, complete := r.DownApplications()
+		_, complete := appstatus.DownApplications(r)
 		return 0, complete
 	}
 	if f.IsSiteUnreachable() { // a witness that has just restarted knows nothing yet
 		datastore := r.Get(health.DatastoreUnavailable, "")
-		return 0, datastore.Status != health.Unknown && !datastore.SiteUnreachable
+		return 0, datastore.Status != health.Unknown && !datastore.Get(healthcode.SiteUnreachable)
 	}
 
 	c := r.Get(f.Code, f.Subject)

@@ -6,16 +6,17 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/record"
 )
 
 func at(minute int) time.Time { return time.Date(2026, 1, 1, 0, minute, 0, 0, time.UTC) }
 
 func outage(from, until int) Fault {
-	return Fault{Code: health.PodsWaiting, Application: "shop/db", From: at(from), Until: at(until)}
+	return Fault{Code: healthcode.PodsWaiting, Application: "shop/db", From: at(from), Until: at(until)}
 }
 
-var witnessOff = Fault{Code: health.MemberUnreachable, Subject: "witness", From: at(0)}
+var witnessOff = Fault{Code: healthcode.MemberUnreachable, Subject: "witness", From: at(0)}
 
 func TestLog_KeepsOpenAndLatestFaults(t *testing.T) {
 	var many Log
@@ -45,7 +46,7 @@ func TestIncidents_LongFaultDoesNotAbsorbOthers(t *testing.T) {
 }
 
 func TestObserve_FaultFoundAtStartHasNoKnownLength(t *testing.T) {
-	c := health.Fail(health.DatastoreUnavailable, "", "down").Do("look")
+	c := health.Fail(health.DatastoreUnavailable, "", nil).Say("down").Do("look")
 	c.Impact, c.Age = health.Unavailable, time.Minute
 	o := Observation{Started: at(0), Now: at(1), Report: health.Report{c}, Record: &record.Record{}}
 	in := Log{}.Observe(o).Incidents()[0]
@@ -56,8 +57,8 @@ func TestObserve_FaultFoundAtStartHasNoKnownLength(t *testing.T) {
 }
 
 func TestObserve_StartOfK3sAloneIsNoIncident(t *testing.T) {
-	for _, code := range []health.Code{health.NodeNotReady, health.KubernetesUnreachable} {
-		overdue := health.Fail(code, "node1", "not ready")
+	for _, code := range []health.Code{healthcode.NodeNotReady, healthcode.KubernetesUnreachable} {
+		overdue := health.Fail(code, "node1", nil).Say("not ready")
 		overdue.Impact, overdue.Age = health.Attention, time.Minute
 		starting := overdue.Wait("wait", "", "")
 

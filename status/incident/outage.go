@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // Outage is a period in which users were affected.
@@ -79,7 +80,7 @@ func currentOutages(r health.Report, now time.Time) (all Log) {
 
 // impact takes that of a later release's check from the report.
 func (f Fault) impact(r health.Report) health.Impact {
-	switch known := f.Code.Check().Impact; {
+	switch known := healthcode.Lookup(f.Code).Impact; {
 	case f.IsSiteUnreachable():
 		return health.Unavailable
 	case known != "":
@@ -125,12 +126,12 @@ func (l Log) causesOf(outage Fault) (summaries []string) {
 }
 
 func (f Fault) mayExplain(outage Fault) bool {
-	if f.Code.Check().Explains {
+	if healthcode.Lookup(f.Code).Explains {
 		return f.Code != outage.Code
 	}
 
-	onlyApplications := outage.Code.Check().Impact == health.ApplicationsDown
-	k3sIsDown := f.Code == health.NodeNotReady || f.Code == health.KubernetesUnreachable
+	onlyApplications := healthcode.Lookup(outage.Code).Impact == health.ApplicationsDown
+	k3sIsDown := f.Code == healthcode.NodeNotReady || f.Code == healthcode.KubernetesUnreachable
 	describesItself := f.Application == "" && f.key() == outage.key()
 	return onlyApplications && (k3sIsDown || describesItself)
 }

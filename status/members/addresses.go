@@ -9,6 +9,7 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/netio/hostcache"
 	"kineshim/internal/record"
 	"kineshim/raftwitness"
@@ -18,7 +19,7 @@ import (
 // Listening returns the condition ListenAddressAbsent. Virtual addresses don't count, because a standby
 // never has them.
 func Listening(self string, absent []hostcache.Absence, vips []config.VIP) health.Condition {
-	c := health.Fail(health.ListenAddressAbsent, self, "%s lacks an address on which it should listen.", self).Do(
+	c := health.Fail(healthcode.ListenAddressAbsent, self, nil).Say("%s lacks an address on which it should listen.", self).Do(
 		fmt.Sprintf("on %s, check the cable and the address (ip -brief address). It listens there as soon as the "+
 			"address appears", self),
 		fmt.Sprintf("on %s: %s", self, config.AddressChangeRemedy))
@@ -38,7 +39,7 @@ func Listening(self string, absent []hostcache.Absence, vips []config.VIP) healt
 // withMoves replaces the condition MemberUnreachable of each member that calls from a new address.
 func withMoves(own health.Report, id member.Identity, moves []raftwitness.Move) health.Report {
 	for _, m := range moves {
-		own = own.Where(func(c health.Condition) bool { return c.Code != health.MemberUnreachable || c.Subject != m.Name })
+		own = own.Where(func(c health.Condition) bool { return c.Code != healthcode.MemberUnreachable || c.Subject != m.Name })
 		enrolled, _ := id.PeerByName(m.Name)
 		own = append(own, moved(m, enrolled.At(m.Known)))
 	}
@@ -48,14 +49,14 @@ func withMoves(own health.Report, id member.Identity, moves []raftwitness.Move) 
 // explainAbsence adds this member's new address to its failing ListenAddressAbsent, if another member
 // reports one. It takes only the address from that report, which may be a stolen witness's.
 func explainAbsence(own health.Report, self member.Peer, reports map[string]health.Report) {
-	i := slices.IndexFunc(own, func(c health.Condition) bool { return c.Code == health.ListenAddressAbsent && c.Fails() })
+	i := slices.IndexFunc(own, func(c health.Condition) bool { return c.Code == healthcode.ListenAddressAbsent && c.Fails() })
 	if i < 0 {
 		return
 	}
 
 	oldHost, _, _ := net.SplitHostPort(self.Raft)
 	for _, observer := range slices.Sorted(maps.Keys(reports)) {
-		from, err := netip.ParseAddr(reports[observer].Get(health.MemberUnreachable, self.Name).CallsFrom)
+		from, err := netip.ParseAddr(reports[observer].Get(healthcode.MemberUnreachable, self.Name).Get(healthcode.CallsFrom))
 		if err != nil || from.Zone() != "" || from.String() == oldHost {
 			continue
 		}
@@ -68,8 +69,8 @@ func explainAbsence(own health.Report, self member.Peer, reports map[string]heal
 
 // moved returns the condition of a member that is known as peer. Its remedy needs no majority.
 func moved(m raftwitness.Move, peer member.Peer) health.Condition {
-	c := health.Fail(health.MemberUnreachable, m.Name, "%s.", m)
-	c.CallsFrom = m.From.String()
+	c := health.Fail(healthcode.MemberUnreachable, m.Name, nil).Say("%s.", m)
+	c = c.With(healthcode.CallsFrom, m.From.String())
 	oldHost, _, _ := net.SplitHostPort(m.Known)
 
 	if _, err := netip.ParseAddr(oldHost); err != nil {

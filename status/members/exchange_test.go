@@ -9,29 +9,31 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
+	"kineshim/status/collector"
 )
 
 // reportOwner is node1, with a real collector.
 type reportOwner struct {
-	collector *health.Collector
+	collector *collector.Collector
 	now       time.Time
 	own       []health.Condition
 	otherAge  time.Duration
 }
 
 func newReportOwner() *reportOwner {
-	return &reportOwner{collector: &health.Collector{Self: "node1"}, now: time.Unix(1e9, 0), own: []health.Condition{
+	return &reportOwner{collector: &collector.Collector{Self: "node1"}, now: time.Unix(1e9, 0), own: []health.Condition{
 		health.Pass(health.DatastoreUnavailable, ""), health.Pass(health.FailoverNotArmed, ""),
-		health.Pass(health.DiskTrouble, "node1"), health.Pass(health.MemberUnreachable, "node2"),
-		health.Pass(health.BackupBehind, ""),
+		health.Pass(healthcode.DiskTrouble, "node1"), health.Pass(healthcode.MemberUnreachable, "node2"),
+		health.Pass(healthcode.BackupBehind, ""),
 	}}
 }
 
 func (o *reportOwner) reportAfter(d time.Duration) health.Report {
 	o.now = o.now.Add(d)
-	return o.collector.Collect(o.now, o.own, []health.Member{
+	return o.collector.Collect(o.now, o.own, []collector.Member{
 		{Name: "node1", Server: true, Primary: true},
-		{Name: "node2", Server: true, Answered: true, Age: o.otherAge, Report: health.Report{health.Disk("node2", true)}},
+		{Name: "node2", Server: true, Answered: true, Age: o.otherAge, Report: health.Report{healthcode.Disk("node2", true)}},
 	})
 }
 
@@ -41,20 +43,20 @@ func (o *reportOwner) change(rnd *rand.Rand) {
 	case 0:
 		*c = health.Pass(c.Code, c.Subject)
 	case 1:
-		*c = health.Unsure(c.Code, c.Subject, "")
+		*c = health.Unsure(c.Code, c.Subject, nil)
 	case 2:
-		*c = health.Fail(c.Code, c.Subject, "It fails.").Wait("wait", "restart it", "")
+		*c = health.Fail(c.Code, c.Subject, nil).Say("It fails.").Wait("wait", "restart it", "")
 	case 3:
 		c.Details = []string{fmt.Sprint("<cause>\n", rnd.IntN(2))}
 	case 4:
 		c.At = o.now
 	case 5: // a change that is over before the next poll, so that only the age shows it
 		before := *c
-		*c = health.Fail(c.Code, c.Subject, "It fails briefly.")
+		*c = health.Fail(c.Code, c.Subject, nil).Say("It fails briefly.")
 		o.reportAfter(time.Second)
 		*c = before
 	case 6: // a restart
-		o.collector = &health.Collector{Self: "node1"}
+		o.collector = &collector.Collector{Self: "node1"}
 	}
 	o.reportAfter(time.Second)
 }
@@ -96,7 +98,7 @@ func TestExchange_CallerHasWhatAFullReportWouldSay(t *testing.T) {
 func TestExchange_TimeAloneChangesNothing(t *testing.T) {
 	owner := newReportOwner()
 	owner.reportAfter(0)
-	owner.own[2] = health.Disk("node1", true)
+	owner.own[2] = healthcode.Disk("node1", true)
 	owner.reportAfter(time.Minute)
 	_, known, err := knownReport{}.decode(EncodeReport(owner.reportAfter(time.Second), "node1", noDigest))
 	if err != nil {
@@ -110,7 +112,7 @@ func TestExchange_TimeAloneChangesNothing(t *testing.T) {
 }
 
 func TestExchange_InvalidAnswerDropsTheKnownReport(t *testing.T) {
-	known := knownReport{"abc", health.Report{health.Disk("node1", false)}}
+	known := knownReport{"abc", health.Report{healthcode.Disk("node1", false)}}
 	for _, answer := range []string{
 		``, `[`, `null`, `{}`, `{"digest":"other"}`, `{"digest":"abc","report":7}`,
 		`{"report":[],"digest":"` + strings.Repeat("x", 3000) + `"}`,

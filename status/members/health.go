@@ -8,9 +8,11 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/record"
 	"kineshim/internal/timers"
 	"kineshim/status/alarm"
+	"kineshim/status/collector"
 	"kineshim/status/routes"
 )
 
@@ -26,7 +28,7 @@ const (
 // concurrent use.
 type Health struct {
 	list      *List
-	collector health.Collector
+	collector collector.Collector
 	routes    routes.Watcher
 
 	mu sync.Mutex // guards the fields below
@@ -44,7 +46,7 @@ var buffers = sync.Pool{New: func() any { return new([]health.Condition) }}
 
 // NewHealth starts nothing.
 func NewHealth(l *List) *Health {
-	return &Health{list: l, collector: health.Collector{Self: l.id.Name}}
+	return &Health{list: l, collector: collector.Collector{Self: l.id.Name}}
 }
 
 // Run asks the other members until ctx is canceled. It calls report regularly, which keeps the ages current.
@@ -134,9 +136,9 @@ func (h *Health) Report(own []health.Condition, failures []alarm.Failure) health
 		}
 	}
 
-	var all []health.Member
+	var all []collector.Member
 	for _, m := range h.list.All() {
-		one := health.Member{Name: m.Name, Server: m.Role == record.Data, Primary: m.Name == primary}
+		one := collector.Member{Name: m.Name, Server: m.Role == record.Data, Primary: m.Name == primary}
 		if slices.ContainsFunc(others, func(o alarm.Other) bool { return o.Name == m.Name && o.Answered }) {
 			one.Answered, one.Report, one.Age = true, reports[m.Name], age
 		}
@@ -167,8 +169,8 @@ func (h *Health) Recent(report func() health.Report) health.Report {
 
 func volatile(name, warning string) health.Condition {
 	if warning == "" {
-		return health.Pass(health.VoterVolatile, name)
+		return health.Pass(healthcode.VoterVolatile, name)
 	}
-	return health.Fail(health.VoterVolatile, name, "The state of %s would not survive a reboot.", name).
+	return health.Fail(healthcode.VoterVolatile, name, nil).Say("The state of %s would not survive a reboot.", name).
 		Because(name + ": " + warning).Do("move the data directory of " + name + " to a persistent file system")
 }

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // SendsAlarms reports whether one of these kinds of channels carries messages. A heartbeat doesn't.
@@ -20,7 +20,7 @@ func (v view) alarms() Cell {
 	var texts []string
 	members := map[string][]string{} // by text
 	for _, m := range v.Members {
-		if v.fails(m.Name, health.AlarmsFailing) {
+		if v.fails(m.Name, healthcode.AlarmsFailing) {
 			return Cell{Warn, "a channel is failing: see above"}
 		}
 

@@ -4,12 +4,13 @@ import (
 	"testing"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 func TestAlarms_DistinguishesNoneFromUnknown(t *testing.T) {
 	type channels = map[string][]string
 	both, heartbeat := []string{"mail", "ntfy"}, []string{"heartbeat"}
-	failing := health.Report{health.Fail(health.AlarmsFailing, "w", "It fails.")}
+	failing := health.Report{health.Fail(healthcode.AlarmsFailing, "w", nil).Say("It fails.")}
 
 	for _, c := range []struct {
 		channels channels

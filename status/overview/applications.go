@@ -5,20 +5,22 @@ import (
 	"strings"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/appstatus"
+	"kineshim/internal/health/healthcode"
 )
 
-func (v view) hasApplication(state health.ApplicationState) bool {
-	return slices.ContainsFunc(v.Applications.Rows, func(a health.Application) bool { return a.State == state })
+func (v view) hasApplication(state appstatus.ApplicationState) bool {
+	return slices.ContainsFunc(v.Applications.Rows, func(a appstatus.Application) bool { return a.State == state })
 }
 
 func (v view) running() Cell {
 	a := v.Applications
 	switch {
-	case v.hasApplication(health.AppDown):
+	case v.hasApplication(appstatus.AppDown):
 		return Cell{Bad, a.Summary()}
 	case v.Worst() == health.ApplicationsDown:
 		return Cell{Bad, "some are down"}
-	case v.SiteUnreachable():
+	case healthcode.IsSiteUnreachable(v.Report):
 		return unknown
 	case !v.works():
 		return Cell{Unknown, "unknown without the datastore"}
@@ -26,7 +28,7 @@ func (v view) running() Cell {
 		return Cell{Unused, "listed on the servers"}
 	case !a.Watched:
 		return Cell{Unused, "not watched: sudo shimctl workloads enable"}
-	case a.Unknown != "" || v.hasApplication(health.AppUnknown):
+	case a.Unknown != "" || v.hasApplication(appstatus.AppUnknown):
 		return Cell{Unknown, a.Summary()}
 	case v.lacksCarrier(v.Primary):
 		return Cell{Warn, a.Summary() + ", but the virtual address is down"}
@@ -36,14 +38,14 @@ func (v view) running() Cell {
 	return Cell{Good, a.Summary()}
 }
 
-func (v view) application(a health.Application) Application {
+func (v view) application(a appstatus.Application) Application {
 	row := Application{Name: a.Name, Health: Cell{Warn, string(a.State)}, On: a.On, IfLost: unused}
 	switch {
-	case a.State == health.AppDown:
+	case a.State == appstatus.AppDown:
 		row.Health.State = Bad
-	case a.State == health.AppUnknown || !v.works():
+	case a.State == appstatus.AppUnknown || !v.works():
 		row.Health = unknown
-	case a.State == health.AppUp:
+	case a.State == appstatus.AppUp:
 		row.Health.State = Good
 		row.IfLost = v.prospect(a)
 	}
@@ -62,12 +64,14 @@ func (v view) application(a health.Application) Application {
 	return row
 }
 
-func isVolumeCheck(c health.Condition) bool { return c.Code.Check().Unit == health.VolumesUnit }
+func isVolumeCheck(c health.Condition) bool {
+	return healthcode.Lookup(c.Code).Unit == healthcode.VolumesUnit
+}
 
 // prospect is never better than the outcome for the application's servers.
-func (v view) prospect(a health.Application) Cell {
+func (v view) prospect(a appstatus.Application) Cell {
 	c := Cell{Good, a.IfFails}
-	automatic := []string{health.StaysUp, health.Moves, health.MovesAfterCut, health.Recovers}
+	automatic := []string{appstatus.StaysUp, appstatus.Moves, appstatus.MovesAfterCut, appstatus.Recovers}
 	if len(a.Needs) > 0 || !slices.Contains(automatic, a.IfFails) {
 		c.State = Warn
 	}

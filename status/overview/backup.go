@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/appstatus"
+	"kineshim/internal/health/healthcode"
 )
 
 // maxVolumesNamed limits the volumes without a backup that the overview names.
@@ -21,7 +23,9 @@ type Backup struct {
 }
 
 func (v view) backup() Cell {
-	checks := v.Where(func(c health.Condition) bool { return c.Code.Check().Alarm == health.BackupBehind.Check().Alarm })
+	checks := v.Where(func(c health.Condition) bool {
+		return healthcode.Lookup(c.Code).Alarm == healthcode.Lookup(healthcode.BackupBehind).Alarm
+	})
 	switch b := v.Backup; {
 	case slices.ContainsFunc(checks, health.Condition.Fails):
 		return Cell{Warn, "has a problem: see above"}
@@ -31,7 +35,7 @@ func (v view) backup() Cell {
 		return Cell{Unused, "not set up: sudo shimctl backup setup DESTINATION"}
 	case !v.works():
 		return Cell{Unknown, "unknown without the datastore"}
-	case v.Get(health.BackupBehind, "").ImpliedBy == health.PartLeftOut:
+	case v.Get(healthcode.BackupBehind, "").ImpliedBy == healthcode.PartLeftOut:
 		return Cell{Warn, "not running: see above"}
 	case b.Retrying:
 		return Cell{Unknown, "retrying after an error"}
@@ -47,7 +51,7 @@ func (v view) backup() Cell {
 
 // volumeBackups is for a datastore whose backup is current.
 func (v view) volumeBackups() Cell {
-	var all []health.Volume
+	var all []appstatus.Volume
 	var lacking []string
 	for _, a := range v.Applications.Rows {
 		all = append(all, a.Volumes...)
@@ -62,7 +66,7 @@ func (v view) volumeBackups() Cell {
 	switch {
 	case !v.Applications.Watched:
 		return Cell{Good, datastore}
-	case v.Applications.Unknown != "", slices.ContainsFunc(all, func(o health.Volume) bool { return o.BackupUnknown }):
+	case v.Applications.Unknown != "", slices.ContainsFunc(all, func(o appstatus.Volume) bool { return o.BackupUnknown }):
 		return Cell{Unknown, datastore + "; the volumes are unknown"}
 	case len(lacking) > maxVolumesNamed:
 		return Cell{Unused, fmt.Sprintf("%s, but not volume %s and %d more: sudo shimctl workloads", datastore,
@@ -74,7 +78,7 @@ func (v view) volumeBackups() Cell {
 }
 
 // volumeName returns a hostPath as it is, and any other volume as namespace/name.
-func volumeName(a health.Application, v health.Volume) string {
+func volumeName(a appstatus.Application, v appstatus.Volume) string {
 	if strings.HasPrefix(v.Name, "/") {
 		return v.Name
 	}

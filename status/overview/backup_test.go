@@ -4,14 +4,14 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/health"
+	"kineshim/internal/health/appstatus"
 )
 
 func TestVolumeBackups_NamesEachVolumeWithoutOneOnce(t *testing.T) {
 	var v view
-	v.Applications = health.Applications{Watched: true, Rows: []health.Application{
-		{Name: "shop/db", Volumes: []health.Volume{{Name: "data", BackupAt: time.Now()}, {Name: "cache"}}},
-		{Name: "shop/web", Volumes: []health.Volume{{Name: "cache"}, {Name: "/srv"}}},
+	v.Applications = appstatus.Applications{Watched: true, Rows: []appstatus.Application{
+		{Name: "shop/db", Volumes: []appstatus.Volume{{Name: "data", BackupAt: time.Now()}, {Name: "cache"}}},
+		{Name: "shop/web", Volumes: []appstatus.Volume{{Name: "cache"}, {Name: "/srv"}}},
 	}}
 
 	const want = "the datastore is backed up, but not volume shop/cache, /srv"

@@ -4,17 +4,20 @@ import (
 	"slices"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // needNetwork are the checks that a server fails when it is cut off.
 var needNetwork = []health.Code{
-	health.MemberUnreachable, health.KubernetesUnreachable, health.APIServerUnreachable, health.NodeNotReady,
-	health.ListenAddressAbsent, health.PowerSwitchTrouble, health.TakeoverBlocked, health.BackupBehind,
-	health.AlarmsFailing,
+	healthcode.MemberUnreachable, healthcode.KubernetesUnreachable, healthcode.APIServerUnreachable, healthcode.NodeNotReady,
+	healthcode.ListenAddressAbsent, healthcode.PowerSwitchTrouble, healthcode.TakeoverBlocked, healthcode.BackupBehind,
+	healthcode.AlarmsFailing,
 }
 
 // lacksCarrier reports whether the link of a virtual address is down on the server.
-func (v view) lacksCarrier(server string) bool { return v.Get(health.AddressTrouble, server).NoCarrier }
+func (v view) lacksCarrier(server string) bool {
+	return v.Get(healthcode.AddressTrouble, server).Get(healthcode.NoCarrier)
+}
 
 // followsFromCarrier reports whether the observer's own lost carrier explains the condition. If the
 // observer still reaches a member, it has another link, and the condition may have another cause.
@@ -33,7 +36,7 @@ func carrierFirst(roots health.Report, groups map[string]health.Report) {
 		switch {
 		case groups[root.Key()][0].Impact.IsOutage():
 			return 0
-		case root.NoCarrier:
+		case root.Get(healthcode.NoCarrier):
 			return 1
 		}
 		return 2

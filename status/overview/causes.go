@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // causes groups the failing conditions by root cause. The report's order puts the worst first.
@@ -51,14 +52,14 @@ func (v view) root(c health.Condition) health.Condition {
 
 // parents returns the conditions whose failure would explain c, the most likely first.
 func (v view) parents(c health.Condition) (all health.Report) {
-	if c.SiteUnreachable {
+	if c.Get(healthcode.SiteUnreachable) {
 		return nil
 	}
-	if c.Code == health.MemberUnreachable && v.SiteUnreachable() {
+	if c.Code == healthcode.MemberUnreachable && healthcode.IsSiteUnreachable(v.Report) {
 		return health.Report{v.Get(health.DatastoreUnavailable, "")}
 	}
 	if v.followsFromCarrier(c) {
-		return health.Report{v.Get(health.AddressTrouble, c.Observer)}
+		return health.Report{v.Get(healthcode.AddressTrouble, c.Observer)}
 	}
 
 	if c.ImpliedBy != "" {
@@ -67,24 +68,24 @@ func (v view) parents(c health.Condition) (all health.Report) {
 	}
 	switch c.Code {
 	case health.DatastoreUnavailable, health.FailoverNotArmed:
-		causes := v.Problems().Where(func(o health.Condition) bool { return o.Code.Check().Explains })
+		causes := v.Problems().Where(func(o health.Condition) bool { return healthcode.Lookup(o.Code).Explains })
 		if c.Code == health.DatastoreUnavailable && len(causes) > 1 { // a pause alone causes no outage
-			return causes.Where(func(o health.Condition) bool { return o.Code != health.FailoverPaused })
+			return causes.Where(func(o health.Condition) bool { return o.Code != healthcode.FailoverPaused })
 		}
 		return causes
-	case health.MemberUnreachable: // two of them are one cause: there is no majority
+	case healthcode.MemberUnreachable: // two of them are one cause: there is no majority
 		first := v.Problems().Where(func(o health.Condition) bool { return o.Code == c.Code })
 		if v.fails("", health.DatastoreUnavailable) && len(first) > 1 && first[0].Subject != c.Subject {
 			return first
 		}
-	case health.AddressNotHeld:
-		return health.Report{v.Get(health.AddressTrouble, c.Subject)}
-	case health.NodeNotReady:
-		return health.Report{v.Get(health.KubernetesUnreachable, c.Subject)}
-	case health.TakeoverBlocked:
-		return health.Report{v.Get(health.MemberUnreachable, v.witness())}
-	case health.AddressWithoutNode, health.PodsWaiting, health.PodsPending, health.PodsPinned, health.VolumeSingleCopy:
-		for _, code := range []health.Code{health.NodeNotReady, health.MemberUnreachable} {
+	case healthcode.AddressNotHeld:
+		return health.Report{v.Get(healthcode.AddressTrouble, c.Subject)}
+	case healthcode.NodeNotReady:
+		return health.Report{v.Get(healthcode.KubernetesUnreachable, c.Subject)}
+	case healthcode.TakeoverBlocked:
+		return health.Report{v.Get(healthcode.MemberUnreachable, v.witness())}
+	case healthcode.AddressWithoutNode, healthcode.PodsWaiting, healthcode.PodsPending, healthcode.PodsPinned, healthcode.VolumeSingleCopy:
+		for _, code := range []health.Code{healthcode.NodeNotReady, healthcode.MemberUnreachable} {
 			for _, server := range v.servers() {
 				all = append(all, v.Get(code, server))
 			}
@@ -106,7 +107,7 @@ func describe(root health.Condition, group health.Report, said lines) Cause {
 	for _, c := range group {
 		switch {
 		case c.Code == health.FailoverNotArmed: // Overview.Failover says it
-		case c.ImpliedBy != "" || c.Code == health.DatastoreUnavailable || c.Code == health.NodeNotReady:
+		case c.ImpliedBy != "" || c.Code == health.DatastoreUnavailable || c.Code == healthcode.NodeNotReady:
 			cause.Details = append(cause.Details, said.fresh(sentence(c))...)
 		case c.Code == root.Code && c.Subject != root.Subject:
 			cause.Summary += " " + c.Summary
@@ -132,24 +133,24 @@ func sentence(c health.Condition) string {
 
 // steps returns first what brings applications back without a repair, and then the repair.
 func (v view) steps(root health.Condition, group health.Report) []string {
-	if root.NoCarrier { // the symptoms' own steps can wait until the link is back
+	if root.Get(healthcode.NoCarrier) { // the symptoms' own steps can wait until the link is back
 		return slices.Concat(root.Remedy, group.Get(health.DatastoreUnavailable, "").Remedy)
 	}
 
 	var first, repairs, last []string
 	for _, c := range group.Problems() {
 		switch c.Code {
-		case health.AddressWithoutNode, health.PodsWaiting:
+		case healthcode.AddressWithoutNode, healthcode.PodsWaiting:
 			first = append(first, c.Remedy...)
-		case health.PodsPinned:
-			if root.Code == health.MemberUnreachable { // its last step, to replace the server, follows the restore
+		case healthcode.PodsPinned:
+			if root.Code == healthcode.MemberUnreachable { // its last step, to replace the server, follows the restore
 				first = append(first, c.Remedy...)
 			} else {
 				last = append(last, c.Remedy...)
 			}
-		case health.MemberUnreachable:
+		case healthcode.MemberUnreachable:
 			repairs = append(repairs, c.Remedy...)
-		case health.NodeNotReady, health.TakeoverBlocked: // the root's remedy covers them
+		case healthcode.NodeNotReady, healthcode.TakeoverBlocked: // the root's remedy covers them
 		default:
 			last = append(last, c.Remedy...)
 		}
@@ -163,7 +164,7 @@ func (v view) steps(root health.Condition, group health.Report) []string {
 	}
 
 	for _, c := range v.Problems() { // FailoverNotArmed repeats the steps of all its causes
-		if c.Code.Check().Explains {
+		if healthcode.Lookup(c.Code).Explains {
 			last = slices.DeleteFunc(last, func(step string) bool { return slices.Contains(c.Remedy, step) })
 		}
 	}

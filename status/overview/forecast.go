@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/appstatus"
+	"kineshim/internal/health/healthcode"
 )
 
 // ifLost is for a machine that is up, while the datastore works.
@@ -40,26 +42,26 @@ func (v view) datastoreWithout(lost string) Cell {
 }
 
 func (v view) cannotRunPods(server string) bool {
-	return v.fails(server, health.NodeNotReady, health.KubernetesUnreachable, health.K3sCertificateExpired) ||
-		v.fails(server, health.NodeUnschedulable) && !v.fails(server, health.MaintenanceOn) // that would be lifted
+	return v.fails(server, healthcode.NodeNotReady, healthcode.KubernetesUnreachable, healthcode.K3sCertificateExpired) ||
+		v.fails(server, healthcode.NodeUnschedulable) && !v.fails(server, healthcode.MaintenanceOn) // that would be lifted
 }
 
 // isUnprepared reports whether some applications may not work if only this server is left.
 func (v view) isUnprepared(server string) bool {
-	return v.fails("", health.VolumeDegraded) || v.fails(server, health.APIServerUnreachable, health.PortBlocked,
-		health.AddressTrouble, health.PackageMissing, health.SecretsKeyUnshared, health.K3sOptionsDiffer,
-		health.AddonsNotSpread, health.PowerSwitchTrouble, health.RouteThroughMember)
+	return v.fails("", healthcode.VolumeDegraded) || v.fails(server, healthcode.APIServerUnreachable, healthcode.PortBlocked,
+		healthcode.AddressTrouble, healthcode.PackageMissing, healthcode.SecretsKeyUnshared, healthcode.K3sOptionsDiffer,
+		healthcode.AddonsNotSpread, healthcode.PowerSwitchTrouble, healthcode.RouteThroughMember)
 }
 
 // applicationsWithout qualifies the text about a loss that the datastore survives.
 func (v view) applicationsWithout(m Member, text string) Cell {
 	const mayNotRecover = " Some applications may not recover."
 	survivor := v.otherServer(m.Name)
-	stranded := slices.DeleteFunc(slices.Clone(v.Applications.Rows), func(a health.Application) bool {
+	stranded := slices.DeleteFunc(slices.Clone(v.Applications.Rows), func(a appstatus.Application) bool {
 		return !slices.Contains(a.Needs, m.Name)
 	})
-	uncertain := slices.ContainsFunc(v.Applications.Rows, func(a health.Application) bool {
-		return a.IfFails == health.MayStayDown && slices.Contains(a.On, m.Name)
+	uncertain := slices.ContainsFunc(v.Applications.Rows, func(a appstatus.Application) bool {
+		return a.IfFails == appstatus.MayStayDown && slices.Contains(a.On, m.Name)
 	})
 	switch {
 	case !m.Witness && v.cannotRunPods(survivor):
@@ -83,19 +85,19 @@ func (v view) applicationsWithout(m Member, text string) Cell {
 		return Cell{Warn, text + mayNotRecover}
 	case !v.Applications.Watched:
 		return Cell{Good, text}
-	case v.running().State == Unknown || v.Get(health.NodeNotReady, survivor).Status != health.OK:
+	case v.running().State == Unknown || v.Get(healthcode.NodeNotReady, survivor).Status != health.OK:
 		return Cell{Unknown, text + " The effect on applications is unknown."}
 	}
 	return Cell{Good, text + " Applications recover."}
 }
 
 // revival returns an action that starts all of the applications that a server's loss has stranded.
-func revival(stranded []health.Application, server string) string {
+func revival(stranded []appstatus.Application, server string) string {
 	onlyNeedProof, restorable := true, true
 	for _, a := range stranded {
-		if a.IfFails != health.NeedsNodeOff {
+		if a.IfFails != appstatus.NeedsNodeOff {
 			onlyNeedProof = false
-			restorable = restorable && len(a.Volumes) > 0 && !slices.ContainsFunc(a.Volumes, health.Volume.LacksBackup)
+			restorable = restorable && len(a.Volumes) > 0 && !slices.ContainsFunc(a.Volumes, appstatus.Volume.LacksBackup)
 		}
 	}
 
@@ -112,7 +114,7 @@ func revival(stranded []health.Application, server string) string {
 func (v view) recoveries(server string) string {
 	var names []string
 	for _, a := range v.Applications.Rows {
-		if a.IfFails == health.Recovers && slices.Contains(a.On, server) {
+		if a.IfFails == appstatus.Recovers && slices.Contains(a.On, server) {
 			names = append(names, a.Name)
 		}
 	}

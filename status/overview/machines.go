@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 var (
@@ -20,25 +21,25 @@ type symptom struct {
 
 var (
 	absences = []symptom{
-		{health.ServerSwitchedOff, Cell{Bad, "off"}},
-		{health.MemberOutdated, Cell{Bad, "too old"}},
-		{health.MemberExcluded, Cell{Bad, "not a member"}},
-		{health.MemberUnreachable, Cell{Bad, "unreachable"}},
+		{healthcode.ServerSwitchedOff, Cell{Bad, "off"}},
+		{healthcode.MemberOutdated, Cell{Bad, "too old"}},
+		{healthcode.MemberExcluded, Cell{Bad, "not a member"}},
+		{healthcode.MemberUnreachable, Cell{Bad, "unreachable"}},
 	}
 	datastoreSymptoms = slices.Concat(absences, []symptom{
-		{health.AgentStalled, Cell{Bad, "hung"}},
-		{health.DataDamaged, Cell{Bad, "damaged"}},
-		{health.PostgresNotReady, Cell{Warn, "not ready"}},
-		{health.TakeoverBlocked, Cell{Warn, "no takeover"}},
+		{healthcode.AgentStalled, Cell{Bad, "hung"}},
+		{healthcode.DataDamaged, Cell{Bad, "damaged"}},
+		{healthcode.PostgresNotReady, Cell{Warn, "not ready"}},
+		{healthcode.TakeoverBlocked, Cell{Warn, "no takeover"}},
 	})
 	k3sSymptoms = []symptom{
-		{health.KubernetesUnreachable, Cell{Bad, "down"}},
-		{health.NodeNotReady, Cell{Bad, "not ready"}},
-		{health.K3sCertificateExpired, Cell{Bad, "expired"}},
-		{health.APIServerUnreachable, Cell{Warn, "no API"}},
-		{health.MaintenanceOn, Cell{Warn, "maintenance"}},
-		{health.NodeUnschedulable, Cell{Warn, "takes no pods"}},
-		{health.K3sCannotStart, Cell{Warn, "can't restart"}},
+		{healthcode.KubernetesUnreachable, Cell{Bad, "down"}},
+		{healthcode.NodeNotReady, Cell{Bad, "not ready"}},
+		{healthcode.K3sCertificateExpired, Cell{Bad, "expired"}},
+		{healthcode.APIServerUnreachable, Cell{Warn, "no API"}},
+		{healthcode.MaintenanceOn, Cell{Warn, "maintenance"}},
+		{healthcode.NodeUnschedulable, Cell{Warn, "takes no pods"}},
+		{healthcode.K3sCannotStart, Cell{Warn, "can't restart"}},
 	}
 )
 
@@ -98,7 +99,7 @@ func (v view) machine(m Member) Machine {
 		return c.Subject == m.Name && c.Fails() && c.Impact != health.Notice
 	})
 	switch {
-	case !m.Witness && v.SiteUnreachable():
+	case !m.Witness && healthcode.IsSiteUnreachable(v.Report):
 		row.Health = unknown
 	case slices.Contains(states, Bad):
 		row.Health = Cell{Bad, "failed"}
@@ -122,7 +123,7 @@ func (v view) datastore(m Member) Cell {
 		return Cell{Good, "serving"}
 	case m.Name == v.Primary && v.Worst() == health.Unavailable:
 		return Cell{Bad, "not serving"}
-	case m.Name != v.Witness && v.Get(health.MemberUnreachable, m.Name).Status != health.OK, m.Name == v.Primary:
+	case m.Name != v.Witness && v.Get(healthcode.MemberUnreachable, m.Name).Status != health.OK, m.Name == v.Primary:
 		return unknown
 	case m.Witness && v.Armed():
 		return Cell{Good, "voting"}
@@ -147,11 +148,11 @@ func (v view) k3s(m Member) Cell {
 	case !v.works():
 		return unknown
 	}
-	return v.ifPassed(m, v.Get(health.NodeNotReady, m.Name), "ready")
+	return v.ifPassed(m, v.Get(healthcode.NodeNotReady, m.Name), "ready")
 }
 
 func (v view) disk(m Member) Cell {
-	c := v.Get(health.DiskTrouble, m.Name)
+	c := v.Get(healthcode.DiskTrouble, m.Name)
 	switch {
 	case c.Fails():
 		return Cell{Warn, "problem"}
@@ -162,8 +163,8 @@ func (v view) disk(m Member) Cell {
 }
 
 func (v view) power(m Member) Cell {
-	off := v.Get(health.ServerSwitchedOff, m.Name)
-	reading := v.Get(health.PowerSwitchTrouble, v.otherServer(m.Name)) // each server reads the other's switch
+	off := v.Get(healthcode.ServerSwitchedOff, m.Name)
+	reading := v.Get(healthcode.PowerSwitchTrouble, v.otherServer(m.Name)) // each server reads the other's switch
 	switch {
 	case m.Witness:
 		return unused

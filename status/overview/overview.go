@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/appstatus"
+	"kineshim/internal/health/healthcode"
 )
 
 // Facts are what a report doesn't say. None of them can make a problem look fine.
@@ -19,7 +21,7 @@ type Facts struct {
 	AlarmChannels map[string][]string
 	// Witness is set on a witness, to its name. It knows none of the fields below.
 	Witness      string
-	Applications health.Applications
+	Applications appstatus.Applications
 	// OnlyAddressesDisarm means that the standby would take over, but lack an address or a port.
 	OnlyAddressesDisarm bool
 	// Backup is nil if none is set up.
@@ -85,10 +87,10 @@ func (v view) state() State {
 // headline has the keywords that the manual documents.
 func (v view) headline() string {
 	datastore := v.Get(health.DatastoreUnavailable, "")
-	unheld := slices.ContainsFunc(v.servers(), func(server string) bool { return v.fails(server, health.AddressNotHeld) })
+	unheld := slices.ContainsFunc(v.servers(), func(server string) bool { return v.fails(server, healthcode.AddressNotHeld) })
 
 	switch worst := v.Worst(); {
-	case datastore.SiteUnreachable:
+	case datastore.Get(healthcode.SiteUnreachable):
 		return "SITE UNREACHABLE: it has lost its uplink or its power."
 	case datastore.Fails() && v.Witness != "" && datastore.Observer == v.Witness:
 		return "DATASTORE UNAVAILABLE, as far as this witness can tell."
@@ -140,7 +142,7 @@ func (v view) failover() Cell {
 		primary = v.Primary + " is the primary. "
 	}
 	switch c := v.Get(health.FailoverNotArmed, ""); {
-	case v.SiteUnreachable():
+	case healthcode.IsSiteUnreachable(v.Report):
 		return Cell{Warn, "Automatic failover is NOT ARMED. " + v.Primary + " was the last primary."}
 	case v.fails("", health.DatastoreUnavailable) && v.Primary != "":
 		return Cell{Bad, "No primary answers here. " + v.Primary + " was the last primary."}

@@ -9,12 +9,15 @@ import (
 	"time"
 
 	"kineshim/internal/health"
-	"kineshim/internal/health/healthtest"
+	"kineshim/internal/health/appstatus"
+	"kineshim/internal/health/healthcode"
+	"kineshim/status/collector"
+	"kineshim/status/healthtest"
 )
 
 var (
 	start   = time.Unix(1e9, 0)
-	members = []health.Member{{Name: "a", Server: true}, {Name: "b", Server: true}, {Name: "w"}}
+	members = []collector.Member{{Name: "a", Server: true}, {Name: "b", Server: true}, {Name: "w"}}
 	passed  = healthtest.Passed("a", "b", "w")
 	other   = map[string]string{"a": "b", "b": "a"}
 )
@@ -23,24 +26,24 @@ func facts() Facts {
 	return Facts{
 		Now: start, Primary: "a", Members: []Member{{Name: "a"}, {Name: "b"}, {Name: "w", Witness: true}},
 		Backup: &Backup{Stored: true},
-		Applications: health.Applications{Watched: true, PowerSwitches: []string{"a", "b"}, Rows: []health.Application{
-			{Name: "db", State: health.AppUp, On: []string{"a"}, IfFails: "moves"},
-			{Name: "web", State: health.AppUp, On: []string{"b"}, IfFails: "moves"},
+		Applications: appstatus.Applications{Watched: true, PowerSwitches: []string{"a", "b"}, Rows: []appstatus.Application{
+			{Name: "db", State: appstatus.AppUp, On: []string{"a"}, IfFails: "moves"},
+			{Name: "web", State: appstatus.AppUp, On: []string{"b"}, IfFails: "moves"},
 		}},
 	}
 }
 
 func fail(code health.Code, subject string) health.Condition {
 	key := health.Pass(code, subject).Key()
-	c := health.Fail(code, subject, "%s fails.", key).Because("error of " + key).Do("fix " + key)
-	if code == health.PodsWaiting {
+	c := health.Fail(code, subject, nil).Say("%s fails.", key).Because("error of " + key).Do("fix " + key)
+	if code == healthcode.PodsWaiting {
 		c.Applications = []string{"db"}
 	}
 	return c
 }
 
 func collect(own ...health.Condition) health.Report {
-	return (&health.Collector{Self: "a"}).Collect(start, slices.Concat(own, passed), members)
+	return (&collector.Collector{Self: "a"}).Collect(start, slices.Concat(own, passed), members)
 }
 
 // generate returns any combination, except that an obstacle to a failover disarms it, as in the agent.
@@ -50,11 +53,11 @@ func generate(seed uint64) (health.Report, Facts) {
 	for range random.IntN(7) {
 		c := passed[random.IntN(1+random.IntN(len(passed)))] // the grave ones come first
 		switch {
-		case c.Subject == "w" && c.Code.Check().Scope == health.EachServer:
+		case c.Subject == "w" && healthcode.Lookup(c.Code).Scope == healthcode.EachServer:
 		case random.IntN(5) == 0:
-			own = append(own, health.Unsure(c.Code, c.Subject, ""))
-		case c.Code.Check().Impact == health.NotArmed || c.Code == health.ServerSwitchedOff:
-			own = slices.Insert(own, 0, fail(c.Code, c.Subject), health.Failover("a", "b", false))
+			own = append(own, health.Unsure(c.Code, c.Subject, nil))
+		case healthcode.Lookup(c.Code).Impact == health.NotArmed || c.Code == healthcode.ServerSwitchedOff:
+			own = slices.Insert(own, 0, fail(c.Code, c.Subject), healthcode.Failover("a", "b", false))
 		default:
 			own = append(own, fail(c.Code, c.Subject))
 		}
@@ -67,7 +70,7 @@ func generate(seed uint64) (health.Report, Facts) {
 	case 0:
 		f.Applications.Rows[0].Needs = []string{"a"}
 	case 1:
-		f.Applications.Rows[1].State = health.AppNotReady
+		f.Applications.Rows[1].State = appstatus.AppNotReady
 	case 2:
 		f.Applications.Unknown = "no answer"
 	case 3:
@@ -115,7 +118,7 @@ func checkSummary(check implies, r health.Report, o Overview) {
 	check("unknown volumes aren't backed up", strings.HasPrefix(o.Running.Text, "unknown"), o.Backup.State != Good)
 	check("no forecast without a datastore", !r.Available(), len(o.IfLost) == 0)
 	for _, c := range r {
-		check("a good backup has passed", c.Code.Check().Alarm == "backup" && (c.Fails() || c.IsDoubtful()),
+		check("a good backup has passed", healthcode.Lookup(c.Code).Alarm == "backup" && (c.Fails() || c.IsDoubtful()),
 			o.Backup.State != Good)
 	}
 }
@@ -145,7 +148,7 @@ func checkRows(check implies, r health.Report, o Overview) {
 		check("a machine with a problem isn't healthy", blamed, m.Health.State != Good)
 		check("a healthy cluster has healthy machines", o.State == Good, m.Health.State == Good)
 		for _, c := range []Cell{m.Datastore, m.K3s, m.Disk, m.Power} {
-			check("nothing is good on a lost machine", r.Get(health.MemberUnreachable, m.Name).Fails(), c.State != Good)
+			check("nothing is good on a lost machine", r.Get(healthcode.MemberUnreachable, m.Name).Fails(), c.State != Good)
 			check("cells are short", true, len(c.Text) <= 14)
 		}
 	}
@@ -160,7 +163,7 @@ func checkRows(check implies, r health.Report, o Overview) {
 	for _, a := range o.Applications {
 		check("a lost application is an outage", a.Health.State == Bad, o.State == Bad && o.Running.State == Bad)
 		check("the summary covers each application", a.Health.State != Good, o.Running.State != Good)
-		check("a doubt isn't green", a.IfLost.Text == health.MayStayDown, a.IfLost.State != Good)
+		check("a doubt isn't green", a.IfLost.Text == appstatus.MayStayDown, a.IfLost.State != Good)
 		for _, server := range a.On {
 			check("an application shares its server's fate", outcomes[server] == Bad, a.IfLost.State != Good)
 			check("a good outcome covers applications", a.IfLost.State == Warn && len(a.On) == 1, outcomes[server] != Good)
@@ -169,8 +172,8 @@ func checkRows(check implies, r health.Report, o Overview) {
 }
 
 func TestNew_FoldsConsequencesOfDeadK3s(t *testing.T) {
-	o := New(collect(fail(health.KubernetesUnreachable, "a"), fail(health.NodeNotReady, "a"),
-		fail(health.AddressWithoutNode, ""), fail(health.VolumeSingleCopy, "")), facts())
+	o := New(collect(fail(healthcode.KubernetesUnreachable, "a"), fail(healthcode.NodeNotReady, "a"),
+		fail(healthcode.AddressWithoutNode, ""), fail(healthcode.VolumeSingleCopy, "")), facts())
 	if len(o.Causes) != 1 || len(o.Notices) != 0 || o.Causes[0].Summary != "kubernetes_unreachable (a) fails." ||
 		!slices.Equal(o.Causes[0].Do, []string{"fix address_without_node", "fix kubernetes_unreachable (a)"}) {
 		t.Errorf("%+v", o)
@@ -178,8 +181,8 @@ func TestNew_FoldsConsequencesOfDeadK3s(t *testing.T) {
 }
 
 func TestNew_AgeFollowsTheProblem(t *testing.T) {
-	collector := health.Collector{Self: "a"}
-	down := health.Report{fail(health.PodsWaiting, "")}
+	collector := collector.Collector{Self: "a"}
+	down := health.Report{fail(healthcode.PodsWaiting, "")}
 	for minute, step := range []struct {
 		failing health.Report
 		age     time.Duration
@@ -202,10 +205,10 @@ func TestNew_ForecastsTheMajority(t *testing.T) {
 		{"w", false, "{b bad The datastore is unavailable until b or w is back.}]"},
 	} {
 		f := facts()
-		f.Applications = health.Applications{}
+		f.Applications = appstatus.Applications{}
 		f.Solo = c.solo
 		f.MayLack = c.solo
-		o := New(collect(health.Failover("a", "b", false), fail(health.MemberUnreachable, c.away)), f)
+		o := New(collect(healthcode.Failover("a", "b", false), fail(healthcode.MemberUnreachable, c.away)), f)
 		if got := fmt.Sprint(o.IfLost); !strings.Contains(got, c.want) {
 			t.Errorf("%+v: %s", c, got)
 		}

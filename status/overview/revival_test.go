@@ -4,22 +4,22 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/health"
+	"kineshim/internal/health/appstatus"
 )
 
 func TestRevival_StartsAllApplications(t *testing.T) {
-	exclusive := health.Application{IfFails: health.NeedsNodeOff}
-	backedUp := health.Application{IfFails: health.StaysDown, Volumes: []health.Volume{{BackupAt: time.Now()}}}
-	noBackup := health.Application{IfFails: health.StaysDown, Volumes: []health.Volume{{}}}
+	exclusive := appstatus.Application{IfFails: appstatus.NeedsNodeOff}
+	backedUp := appstatus.Application{IfFails: appstatus.StaysDown, Volumes: []appstatus.Volume{{BackupAt: time.Now()}}}
+	noBackup := appstatus.Application{IfFails: appstatus.StaysDown, Volumes: []appstatus.Volume{{}}}
 
 	for _, c := range []struct {
-		stranded []health.Application
+		stranded []appstatus.Application
 		want     string
 	}{
-		{[]health.Application{exclusive}, "unplug node1 and run shimctl node off"},
-		{[]health.Application{exclusive, backedUp}, "bring node1 back or restore its volumes"},
-		{[]health.Application{noBackup, backedUp}, "bring node1 back"},
-		{[]health.Application{{IfFails: health.StaysDown}}, "bring node1 back"},
+		{[]appstatus.Application{exclusive}, "unplug node1 and run shimctl node off"},
+		{[]appstatus.Application{exclusive, backedUp}, "bring node1 back or restore its volumes"},
+		{[]appstatus.Application{noBackup, backedUp}, "bring node1 back"},
+		{[]appstatus.Application{{IfFails: appstatus.StaysDown}}, "bring node1 back"},
 	} {
 		if got := revival(c.stranded, "node1"); got != c.want {
 			t.Errorf("revival(%+v) = %q, want %q", c.stranded, got, c.want)

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // updates describes the last rolling restart and the update window. It has no text if there are none.
@@ -12,7 +13,7 @@ func (v view) updates() Cell {
 	state := Good
 	var sentences []string
 	for _, c := range v.Report {
-		if c.Code.Check().Unit != health.RestartUnit || c.Status == health.Unknown {
+		if healthcode.Lookup(c.Code).Unit != healthcode.RestartUnit || c.Status == health.Unknown {
 			continue
 		}
 

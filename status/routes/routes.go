@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/timers"
 )
 
@@ -59,8 +60,8 @@ func resolveAll(ctx context.Context, addresses map[string]string, resolve Resolv
 }
 
 func check(self string, others map[string]netip.Addr) []health.Condition {
-	member := health.Fail(health.RouteThroughMember, self, "%s reaches one member only through the other.", self)
-	tunnel := health.Fail(health.RouteThroughTunnel, self, "%s reaches a member through a tunnel.", self)
+	member := health.Fail(healthcode.RouteThroughMember, self, nil).Say("%s reaches one member only through the other.", self)
+	tunnel := health.Fail(healthcode.RouteThroughTunnel, self, nil).Say("%s reaches a member through a tunnel.", self)
 	names := slices.Sorted(maps.Keys(others))
 	for _, name := range names {
 		r, err := lookUp(others[name])
@@ -70,7 +71,7 @@ func check(self string, others map[string]netip.Addr) []health.Condition {
 			return []health.Condition{health.NotSupported(member.Code, self), health.NotSupported(tunnel.Code, self)}
 		case errors.Is(err, errNoRoute):
 		case err != nil:
-			return []health.Condition{health.Unsure(member.Code, self, err.Error())}
+			return []health.Condition{health.Unsure(member.Code, self, nil).Say("%s", err.Error())}
 		case third >= 0:
 			member = member.
 				Because(fmt.Sprintf("%s reaches %s through %s, so there is no majority if %[3]s fails", self, name, names[third])).

@@ -5,13 +5,14 @@ import (
 
 	"kineshim/internal/health"
 	"kineshim/status/overview"
+	"kineshim/status/words"
 )
 
 // Explanation is what shimctl explain says about a code that fails, or has no result.
 type Explanation struct {
 	Code health.Code `json:"code"`
 	// Explanation is empty for a code of a later release.
-	health.Explanation
+	words.Explanation
 }
 
 // explain prepares a cluster for a browser: it adds the explanations, and turns the manual's pages into
@@ -23,7 +24,7 @@ func (c *Cluster) explain(manual health.Manual) {
 			continue
 		}
 
-		e, _ := manual.Explain(condition.Code)
+		e, _ := words.Explain(manual, condition.Code)
 		c.Explanations = append(c.Explanations, Explanation{Code: condition.Code, Explanation: e})
 	}
 

@@ -9,8 +9,11 @@ import (
 	"time"
 
 	"kineshim/internal/health"
-	"kineshim/internal/health/healthtest"
+	"kineshim/internal/health/healthcode"
+	"kineshim/status/collector"
+	"kineshim/status/healthtest"
 	"kineshim/status/overview"
+	"kineshim/status/words"
 
 	"github.com/google/go-cmp/cmp"
 )
@@ -29,14 +32,14 @@ func pageOf(r health.Report) *Page {
 
 func reportWith(own ...health.Condition) health.Report {
 	own = slices.Concat(own, healthtest.Passed("a"))
-	return (&health.Collector{Self: "a"}).Collect(time.Now(), own, []health.Member{{Name: "a", Server: true}})
+	return (&collector.Collector{Self: "a"}).Collect(time.Now(), own, []collector.Member{{Name: "a", Server: true}})
 }
 
 func TestLive_ExplainsEachFailingCode(t *testing.T) {
-	for _, check := range health.Checks {
+	for _, check := range healthcode.Checks {
 		view, _ := pageOf(healthtest.Report(check)).live("")
 
-		want, _ := manual.Explain(check.Code)
+		want, _ := words.Explain(manual, check.Code)
 		if diff := cmp.Diff([]Explanation{{check.Code, want}}, view.Clusters[0].Explanations); diff != "" {
 			t.Errorf("%s: %s", check.Code, diff)
 		}
@@ -45,8 +48,8 @@ func TestLive_ExplainsEachFailingCode(t *testing.T) {
 
 // An outage also disarms failover, so both are explained side by side.
 func TestLive_ExplanationsHoldDuringOutage(t *testing.T) {
-	outage := health.Fail(health.DatastoreUnavailable, "", "It fails.")
-	view, _ := pageOf(reportWith(outage, health.Failover("a", "b", false))).live("")
+	outage := health.Fail(health.DatastoreUnavailable, "", nil).Say("It fails.")
+	view, _ := pageOf(reportWith(outage, healthcode.Failover("a", "b", false))).live("")
 
 	if shown := fmt.Sprint(view.Clusters[0].Explanations); strings.Contains(shown, "datastore works") {
 		t.Errorf("explanations = %s", shown)
@@ -54,11 +57,11 @@ func TestLive_ExplanationsHoldDuringOutage(t *testing.T) {
 }
 
 func TestLive_ExplainsUnknownCodes(t *testing.T) {
-	later := health.Fail("later_check", "", "It fails.")
-	view, _ := pageOf(reportWith(health.Unsure(health.DiskTrouble, "a", ""), later)).live("")
+	later := health.Fail("later_check", "", nil).Say("It fails.")
+	view, _ := pageOf(reportWith(health.Unsure(healthcode.DiskTrouble, "a", nil), later)).live("")
 
-	disk, _ := manual.Explain(health.DiskTrouble)
-	want := []Explanation{{health.DiskTrouble, disk}, {Code: later.Code}}
+	disk, _ := words.Explain(manual, healthcode.DiskTrouble)
+	want := []Explanation{{healthcode.DiskTrouble, disk}, {Code: later.Code}}
 	if diff := cmp.Diff(want, view.Clusters[0].Explanations); diff != "" {
 		t.Error(diff)
 	}
@@ -66,7 +69,7 @@ func TestLive_ExplainsUnknownCodes(t *testing.T) {
 
 func TestLive_LocatesPagesOnlyForTheBrowser(t *testing.T) {
 	const step = "see docs/recover/emergency.md"
-	p := pageOf(reportWith(health.Fail(health.DiskTrouble, "a", "It fails.").Because(step + " for why").Do(step)))
+	p := pageOf(reportWith(health.Fail(healthcode.DiskTrouble, "a", nil).Say("It fails.").Because(step + " for why").Do(step)))
 
 	view, _ := p.live("")
 	want := []string{"see /usr/share/doc/kineshim/docs/recover/emergency.md"}

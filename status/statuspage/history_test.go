@@ -8,8 +8,10 @@ import (
 	"time"
 
 	"kineshim/internal/health"
-	"kineshim/internal/health/healthtest"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/record"
+	"kineshim/status/collector"
+	"kineshim/status/healthtest"
 	"kineshim/status/incident"
 	"kineshim/status/overview"
 	"kineshim/status/statuspage"
@@ -18,7 +20,7 @@ import (
 
 var (
 	passed  = healthtest.Passed("a", "b", "w")
-	members = []health.Member{{Name: "a", Server: true}, {Name: "b", Server: true}, {Name: "w"}}
+	members = []collector.Member{{Name: "a", Server: true}, {Name: "b", Server: true}, {Name: "w"}}
 )
 
 // trouble is a set of failing checks, with the title that it leaves in the history, if any.
@@ -29,25 +31,25 @@ type trouble struct {
 
 func troubles() []trouble {
 	fail := func(code health.Code, subject string) health.Condition {
-		return health.Fail(code, subject, "It fails.")
+		return health.Fail(code, subject, nil).Say("It fails.")
 	}
 	down := func(names ...string) health.Condition {
-		c := fail(health.PodsWaiting, "")
+		c := fail(healthcode.PodsWaiting, "")
 		c.Applications = names
 		return c
 	}
-	disarmed := health.Failover("a", "b", false)
+	disarmed := healthcode.Failover("a", "b", false)
 
 	return []trouble{
-		{[]health.Condition{fail(health.MemberUnreachable, "w"), disarmed}, ""},
-		{[]health.Condition{fail(health.AlarmsFailing, "b")}, ""},
+		{[]health.Condition{fail(healthcode.MemberUnreachable, "w"), disarmed}, ""},
+		{[]health.Condition{fail(healthcode.AlarmsFailing, "b")}, ""},
 		{[]health.Condition{fail(health.DatastoreUnavailable, ""), disarmed}, "the datastore was unavailable for %d s"},
 		{[]health.Condition{fail(health.WritesStalled, ""), disarmed}, "writes were stalled for %d s"},
-		{[]health.Condition{health.UnreachableSite("w"), disarmed}, "the site was unreachable from the witness for %d s"},
+		{[]health.Condition{healthcode.UnreachableSite("w"), disarmed}, "the site was unreachable from the witness for %d s"},
 		{[]health.Condition{down("shop/db")}, "shop/db was down for %d s"},
 		{[]health.Condition{down("shop/till", "shop/web")}, "applications were down for up to %d s"},
 		{[]health.Condition{down()}, "applications were down for %d s"}, // an older release names none
-		{[]health.Condition{fail(health.DatabasesReadOnly, "a")}, "applications were down for %d s"},
+		{[]health.Condition{fail(healthcode.DatabasesReadOnly, "a")}, "applications were down for %d s"},
 	}
 }
 
@@ -56,12 +58,12 @@ type observer struct {
 	checker      *pagetest.Checker
 	seed         uint64
 	now, started time.Time
-	collector    *health.Collector
+	collector    *collector.Collector
 	past         statuspage.Past
 	history      []statuspage.Entry
 }
 
-func (o *observer) restart() { o.collector, o.started = &health.Collector{Self: "a"}, o.now }
+func (o *observer) restart() { o.collector, o.started = &collector.Collector{Self: "a"}, o.now }
 
 // watch checks the page before each update of the journal, which is therefore always behind.
 func (o *observer) watch(failing []health.Condition, length time.Duration) {
@@ -126,7 +128,7 @@ func TestShowHistory_ClaimsOnlyWhatWasObserved(t *testing.T) {
 	outage := incident.Fault{Code: health.DatastoreUnavailable, From: ago(90)}
 	lost := func(name string, from, until int) incident.Fault {
 		return incident.Fault{
-			Code: health.MemberUnreachable, Subject: name, Summary: name + " is unreachable.",
+			Code: healthcode.MemberUnreachable, Subject: name, Summary: name + " is unreachable.",
 			From: ago(from), Until: ago(until),
 		}
 	}
@@ -148,7 +150,7 @@ func TestShowHistory_ClaimsOnlyWhatWasObserved(t *testing.T) {
 			"the datastore was unavailable for 40 s: w is unreachable. a is unreachable.",
 		},
 	} {
-		starting := (&health.Collector{Self: "a"}).Collect(now, nil, members)
+		starting := (&collector.Collector{Self: "a"}).Collect(now, nil, members)
 
 		got := ""
 		for _, e := range new(statuspage.Cluster).ShowHistory(starting, statuspage.Past{Faults: c.faults}, now) {

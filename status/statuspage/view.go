@@ -11,6 +11,7 @@ import (
 
 	"kineshim/internal/health"
 	"kineshim/status/overview"
+	"kineshim/status/words"
 )
 
 // State selects a color and a symbol.
@@ -72,7 +73,7 @@ type Cluster struct {
 
 // Show sets all states and texts from a report. Machines must be set before.
 func (c *Cluster) Show(r health.Report, f overview.Facts) {
-	c.Headline, c.Conditions = r.Headline(), slices.Clone(r)
+	c.Headline, c.Conditions = words.Headline(r), slices.Clone(r)
 	for i := range c.Conditions {
 		c.Conditions[i].Age = 0
 	}

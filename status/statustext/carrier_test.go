@@ -7,8 +7,11 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/appstatus"
+	"kineshim/internal/health/healthcode"
 	pb "kineshim/proto"
 	"kineshim/status/checks"
+	"kineshim/status/collector"
 	"kineshim/status/overview"
 )
 
@@ -28,15 +31,15 @@ func withoutCarrier(primary string, reachesWitness bool, more ...health.Conditio
 		}}
 
 	own := append(checks.Datastore(st, time.Now()), more...)
-	report := (&health.Collector{Self: "a"}).Collect(time.Now(), own, checks.Members(st))
+	report := (&collector.Collector{Self: "a"}).Collect(time.Now(), own, checks.Members(st))
 	checks.Publish(st, report) // shimctl gets it over the socket
 
-	up := health.Applications{Watched: true, Rows: []health.Application{{Name: "notes", State: health.AppUp}}}
+	up := appstatus.Applications{Watched: true, Rows: []appstatus.Application{{Name: "notes", State: appstatus.AppUp}}}
 	return overview.New(checks.Report(st), Facts(st, nil, up))
 }
 
 func TestOverview_LostCarrierIsTheOnlyCause(t *testing.T) {
-	noAPI := health.Fail(health.APIServerUnreachable, "a", "No API.").Do("check bind-address")
+	noAPI := health.Fail(healthcode.APIServerUnreachable, "a", nil).Say("No API.").Do("check bind-address")
 
 	for _, primary := range []string{"a", "b"} {
 		o := withoutCarrier(primary, false, noAPI)
@@ -75,7 +78,7 @@ func TestOverview_LostCarrierHidesNoFailureOnAnotherLink(t *testing.T) {
 }
 
 func TestOverview_LostCarrierExplainsTheRemovedAddress(t *testing.T) {
-	absent := health.Fail(health.ListenAddressAbsent, "a", "a lacks an address.").Do("change the address")
+	absent := health.Fail(healthcode.ListenAddressAbsent, "a", nil).Say("a lacks an address.").Do("change the address")
 
 	o := withoutCarrier("b", false, absent)
 	if len(o.Causes) != 1 || !strings.Contains(o.Causes[0].Do[0], "cable") {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/appstatus"
 	"kineshim/proto"
 	"kineshim/status/overview"
 )
@@ -15,7 +16,7 @@ func Overview(st *proto.StatusResponse, r health.Report) overview.Overview {
 }
 
 // Facts returns what an overview needs besides the report.
-func Facts(st *proto.StatusResponse, b *proto.BackupStatus, applications health.Applications) overview.Facts {
+func Facts(st *proto.StatusResponse, b *proto.BackupStatus, applications appstatus.Applications) overview.Facts {
 	f := overview.Facts{
 		Now: time.Now(), Primary: st.GetPrimary(), Solo: st.GetMode() == "solo", Applications: applications,
 		OnlyAddressesDisarm: st.OnlyAddressesDisarm(),

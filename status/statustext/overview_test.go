@@ -8,6 +8,7 @@ import (
 	pb "kineshim/proto"
 	"kineshim/status/checks/checkstest"
 	"kineshim/status/statustext"
+	"kineshim/status/words"
 )
 
 const address = "192.0.2.50"
@@ -43,7 +44,7 @@ func TestOverview_HeadlineNamesAddressWithoutHolder(t *testing.T) {
 			st.Armed, st.Nodes[0].State.Vips = armed, c.onPrimary
 
 			report := checkstest.Report(st)
-			for _, headline := range []string{report.Headline(), statustext.Overview(st, report).Headline} {
+			for _, headline := range []string{words.Headline(report), statustext.Overview(st, report).Headline} {
 				if strings.Count(strings.ToLower(headline), "the virtual address ") != c.named {
 					t.Errorf("%s: the headline is %q, want the address %d times", name, headline, c.named)
 				}
@@ -67,7 +68,7 @@ func TestOverview_StandbyWithoutAddressStillTakesOver(t *testing.T) {
 		st.Nodes[1].State.TakeoverProblems = []*pb.TakeoverProblem{{Need: c.need, Why: "a problem"}}
 
 		report := checkstest.Report(st)
-		for _, text := range []string{report.Headline(), statustext.Overview(st, report).IfLost[0].Text} {
+		for _, text := range []string{words.Headline(report), statustext.Overview(st, report).IfLost[0].Text} {
 			if strings.Contains(text, "b takes over") != c.takesOver {
 				t.Errorf("%s: %q, want a takeover: %v", name, text, c.takesOver)
 			}

@@ -6,11 +6,11 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/health"
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
 	"kineshim/raftwitness"
 	"kineshim/status/alarm"
+	"kineshim/status/collector"
 	"kineshim/status/overview"
 )
 
@@ -38,11 +38,11 @@ func TestInferred_WitnessAloneGivesAPlan(t *testing.T) {
 	// The first is the primary.
 	for _, inSync := range [][]string{{"a", "b"}, {"b", "a"}, {"a"}, {"b"}} {
 		rec := &record.Record{Epoch: 1, Primary: inSync[0], InSync: inSync, Members: members}
-		collector, began := health.Collector{Self: "w"}, time.Now()
+		col, began := collector.Collector{Self: "w"}, time.Now()
 
 		for _, now := range []time.Time{began, began.Add(time.Hour)} { // some steps appear late
-			report := collector.Collect(now, Inferred(rec, raftwitness.Status{}, "w", servers, nil),
-				[]health.Member{{Name: "a", Server: true}, {Name: "b", Server: true}, {Name: "w"}})
+			report := col.Collect(now, Inferred(rec, raftwitness.Status{}, "w", servers, nil),
+				[]collector.Member{{Name: "a", Server: true}, {Name: "b", Server: true}, {Name: "w"}})
 			facts := overview.Facts{Now: now, Witness: "w", Primary: rec.Primary, Solo: rec.Solo(), MayLack: rec.Solo(),
 				Members: []overview.Member{{Name: "a"}, {Name: "b"}, {Name: "w", Witness: true}}}
 			cause := overview.New(report, facts).Causes[0]

@@ -10,6 +10,7 @@ import (
 	"kineshim/internal/bytesize"
 	"kineshim/internal/fsutil"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/status/monitor"
 )
 
@@ -97,14 +98,14 @@ func (d *DiskWatch) Condition(self string) health.Condition {
 	state := d.Last()
 	switch {
 	case state == nil:
-		return health.Unsure(health.DiskTrouble, self, "Its free space can't be read.")
+		return health.Unsure(healthcode.DiskTrouble, self, nil).Say("Its free space can't be read.")
 	case state.ReadOnly:
-		return health.Disk(self, false).Because(self + ": its disk is read-only. A witness that can't write doesn't vote").
+		return healthcode.Disk(self, false).Because(self + ": its disk is read-only. A witness that can't write doesn't vote").
 			Do("an SD card that does this is worn out: install a new one, and run shimctl witness replace")
 	case state.Low:
-		return health.Disk(self, true).Because(fmt.Sprintf(
+		return healthcode.Disk(self, true).Because(fmt.Sprintf(
 			"%s: %s and %d inodes are free. A witness that can't write doesn't vote",
 			self, bytesize.Format(state.FreeBytes), state.FreeInodes))
 	}
-	return health.Pass(health.DiskTrouble, self)
+	return health.Pass(healthcode.DiskTrouble, self)
 }

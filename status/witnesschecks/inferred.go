@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/netio/dialfailure"
 	"kineshim/internal/record"
 	"kineshim/raftwitness"
@@ -50,40 +51,40 @@ func Inferred(r *record.Record, s raftwitness.Status, self string, servers []ala
 	}
 	if !r.Initialized() {
 		return []health.Condition{
-			health.Unsure(health.DatastoreUnavailable, "", "This witness has not heard from the cluster yet."),
+			health.Unsure(health.DatastoreUnavailable, "", nil).Say("This witness has not heard from the cluster yet."),
 		}
 	}
 	sit := Situation(r, s, self)
-	datastore, failover := health.Pass(health.DatastoreUnavailable, ""), health.Failover(r.Primary, sit.Standby, sit.Armed)
+	datastore, failover := health.Pass(health.DatastoreUnavailable, ""), healthcode.Failover(r.Primary, sit.Standby, sit.Armed)
 
 	me, _ := r.Member(self)
 	hearsSite := sit.Serving || slices.ContainsFunc(servers, func(o alarm.Other) bool { return o.Answered })
 	if me.Remote() && !hearsSite {
 		for _, o := range servers {
-			all = append(all, health.Fail(health.MemberUnreachable, o.Name, "%s is unreachable.", o.Name))
+			all = append(all, health.Fail(healthcode.MemberUnreachable, o.Name, nil).Say("%s is unreachable.", o.Name))
 		}
-		return append(all, health.UnreachableSite(self).Because(whyApart(s)...), failover)
+		return append(all, healthcode.UnreachableSite(self).Because(whyApart(s)...), failover)
 	}
 
 	if !sit.Armed {
 		failover = failover.Because(whyNotArmed(r, s, sit)...).Do(fmt.Sprintf("on %s: shimctl status", r.Primary))
 	}
 	if !sit.Serving {
-		datastore = health.Fail(health.DatastoreUnavailable, "",
+		datastore = health.Fail(health.DatastoreUnavailable, "", nil).Say(
 			"DATASTORE UNAVAILABLE, as far as this witness can tell. %s was the last primary.", r.Primary).
 			Because(whyApart(s)...)
 		for _, o := range servers {
 			if o.IsActive() || !sit.Unreachable[o.Name] {
 				datastore = datastore.Do(fmt.Sprintf("on %s: shimctl status", o.Name))
 			} else {
-				all = append(all, health.Unreachable(o.Name, true))
+				all = append(all, healthcode.Unreachable(o.Name, true))
 			}
 		}
 
 		if len(all) == len(servers) {
-			datastore = datastore.WithoutServers(r.Primary, sit.Standby)
+			datastore = healthcode.WithoutServers(datastore, r.Primary, sit.Standby)
 		} else {
-			datastore = datastore.AsPlan("") // only a server knows which last resort it would accept
+			datastore = healthcode.AsPlan(datastore, "") // only a server knows which last resort it would accept
 		}
 	}
 	if sit.Serving || slices.ContainsFunc(servers, alarm.Other.IsActive) {
@@ -116,7 +117,7 @@ func whyNotArmed(r *record.Record, s raftwitness.Status, sit statuspage.Situatio
 // WithEvidence adds to each unreachable server how the last connection to it has failed.
 func WithEvidence(all []health.Condition, self string, failures map[string]dialfailure.Failure) []health.Condition {
 	for i, c := range all {
-		if c.Code == health.MemberUnreachable {
+		if c.Code == healthcode.MemberUnreachable {
 			all[i] = failures[c.Subject].Explain(c, self, dialfailure.Member{Name: c.Subject, Server: true})
 		}
 	}

@@ -18,7 +18,6 @@ import (
 	"time"
 
 	"kineshim/internal/health"
-	"kineshim/internal/health/healthtest"
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
 	"kineshim/internal/timers"
@@ -26,6 +25,8 @@ import (
 	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/transport"
 	"kineshim/status/alarm"
+	"kineshim/status/collector"
+	"kineshim/status/healthtest"
 	"kineshim/status/members"
 )
 
@@ -249,8 +250,8 @@ func (s *Site) dial(address string, timeout time.Duration) (net.Conn, error) {
 }
 
 func healthyReport(self string) health.Report {
-	all := []health.Member{{Name: "a", Server: true, Primary: true}, {Name: "b", Server: true}, {Name: "w"}}
-	return (&health.Collector{Self: self}).Collect(time.Now(), healthtest.Passed("a", "b", "w"), all)
+	all := []collector.Member{{Name: "a", Server: true, Primary: true}, {Name: "b", Server: true}, {Name: "w"}}
+	return (&collector.Collector{Self: self}).Collect(time.Now(), healthtest.Passed("a", "b", "w"), all)
 }
 
 func aged(r health.Report, since time.Time) health.Report {

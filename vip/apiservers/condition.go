@@ -6,18 +6,19 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/vip/apibalancer"
 )
 
 // Condition reports whether this server's balancer would have an API server without the other machine.
 // installed means that Kubernetes is known to be installed. Otherwise only an API server's answer shows that.
 func Condition(cfg config.Node, all []apibalancer.State, installed bool) health.Condition {
-	const code = health.APIServerUnreachable
+	const code = healthcode.APIServerUnreachable
 	installed = installed || slices.ContainsFunc(all, func(s apibalancer.State) bool { return s.WasReady })
 	if !installed || len(all) == 0 {
 		return health.Pass(code, cfg.Name)
 	}
-	c := health.Fail(code, cfg.Name, "The load balancer on %s doesn't reach its own Kubernetes API.", cfg.Name).Do(
+	c := health.Fail(code, cfg.Name, nil).Say("The load balancer on %s doesn't reach its own Kubernetes API.", cfg.Name).Do(
 		"check k3s on "+cfg.Name+": systemctl status k3s",
 		"if k3s has bind-address or https-listen-port, list both servers' addresses in apiserver.servers: "+
 			"sudo shimctl config edit")
@@ -28,7 +29,7 @@ func Condition(cfg config.Node, all []apibalancer.State, installed bool) health.
 		case s.WasReady:
 			return health.Pass(code, cfg.Name)
 		default:
-			return health.Unsure(code, cfg.Name, "The load balancer is starting.")
+			return health.Unsure(code, cfg.Name, nil).Say("The load balancer is starting.")
 		}
 	}
 	return c

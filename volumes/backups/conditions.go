@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/volumes"
 	"kineshim/volumes/guard"
 	"kineshim/volumes/restic"
@@ -25,14 +26,14 @@ const (
 
 // Unobserved returns the conditions after an error of Observe.
 func Unobserved(err error) (all []health.Condition) {
-	for _, check := range health.Checks {
-		if check.Unit != health.VolumesUnit {
+	for _, check := range healthcode.Checks {
+		if check.Unit != healthcode.VolumesUnit {
 			continue
 		}
 
 		c := health.Pass(check.Code, "")
 		if !errors.Is(err, ErrOff) {
-			c = health.Unsure(check.Code, "", "The backups of volumes can't be checked: "+shorten(err))
+			c = health.Unsure(check.Code, "", nil).Say("%s", "The backups of volumes can't be checked: "+shorten(err))
 		}
 		all = append(all, c)
 	}
@@ -59,11 +60,11 @@ func (s Server) Conditions(ctx context.Context, st State) []health.Condition {
 	}
 
 	return []health.Condition{
-		health.Fail(health.VolumeBackupFailed, "", "%s can't back up all of its volumes.", s.Host.Server).
+		health.Fail(healthcode.VolumeBackupFailed, "", nil).Say("%s can't back up all of its volumes.", s.Host.Server).
 			Because(abridge(failures)...).
 			Do("Fix the cause, and retry on " + s.Host.Server + ": sudo shimctl volumes backup").PassIfEmpty(),
 		s.backupAge(ctx, st),
-		health.Fail(health.VolumeCheckFailed, "", "The volumes' backups can't be checked and pruned.").
+		health.Fail(healthcode.VolumeCheckFailed, "", nil).Say("The volumes' backups can't be checked and pruned.").
 			Because(u.Problem).Do("Fix the cause, and retry on the primary: sudo shimctl volumes check").PassIfEmpty(),
 		s.readiness(ctx, st, resticErr),
 		s.setAside(ctx, st),
@@ -81,10 +82,10 @@ func abridge(items []string) []string {
 func (s Server) setAside(ctx context.Context, st State) health.Condition {
 	leftovers, err := guard.Leftovers(ctx, s.Host, st.Volumes, st.Known)
 	if err != nil && len(leftovers) == 0 {
-		return health.Unsure(health.VolumeSetAside, "", "The storage directories can't be listed: "+shorten(err))
+		return health.Unsure(healthcode.VolumeSetAside, "", nil).Say("%s", "The storage directories can't be listed: "+shorten(err))
 	}
 
-	c := health.Fail(health.VolumeSetAside, "", "%s has directories that a restore or move has set aside.", s.Host.Server)
+	c := health.Fail(healthcode.VolumeSetAside, "", nil).Say("%s has directories that a restore or move has set aside.", s.Host.Server)
 	// The copies from moves must not crowd out one that has lost writes.
 	others := slices.DeleteFunc(slices.Clone(leftovers), func(l guard.Leftover) bool { return l.Moved })
 	leftovers = append(others, slices.DeleteFunc(leftovers, func(l guard.Leftover) bool { return !l.Moved })...)
@@ -101,7 +102,7 @@ func (s Server) setAside(ctx context.Context, st State) health.Condition {
 func (s Server) backupAge(ctx context.Context, st State) health.Condition {
 	journals, err := volumes.LoadJournals(ctx, s.KV)
 	if err != nil {
-		return health.Unsure(health.VolumeBackupOld, "", "Unfinished moves and restores can't be checked: "+shorten(err))
+		return health.Unsure(healthcode.VolumeBackupOld, "", nil).Say("%s", "Unfinished moves and restores can't be checked: "+shorten(err))
 	}
 	return st.backupAge(journals)
 }
@@ -118,7 +119,7 @@ func (st State) backupAge(journals map[string]volumes.Journal) health.Condition 
 	}
 
 	details := slices.Concat(unbound, old)
-	c := health.Fail(health.VolumeBackupOld, "", "There is no recent backup of %d of the volumes.", len(details)).
+	c := health.Fail(healthcode.VolumeBackupOld, "", nil).Say("There is no recent backup of %d of the volumes.", len(details)).
 		Because(abridge(details)...).Do(abridge(remedies)...)
 	if len(old) > 0 {
 		c = c.Do("On the volume's server: sudo shimctl volumes backup",

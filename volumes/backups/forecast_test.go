@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/volumes"
 	"kineshim/volumes/recovery"
 	"kineshim/volumes/restore"
@@ -25,7 +26,7 @@ func (unavailableKV) Range(context.Context, *etcdserverpb.RangeRequest,
 }
 
 func hasForecast(all []health.Condition) bool {
-	return slices.ContainsFunc(all, func(c health.Condition) bool { return c.Code == health.VolumeRecoveryUnready })
+	return slices.ContainsFunc(all, func(c health.Condition) bool { return c.Code == healthcode.VolumeRecoveryUnready })
 }
 
 func TestScheduler_ForecastOutlastsBriefFailureOfWatch(t *testing.T) {

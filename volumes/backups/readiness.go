@@ -13,6 +13,7 @@ import (
 	"kineshim/internal/bytesize"
 	"kineshim/internal/fsutil"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/volumes"
 	"kineshim/volumes/kept"
 	"kineshim/volumes/restic"
@@ -22,7 +23,7 @@ import (
 // resticErr is from restic.Installed.
 func (s Server) readiness(ctx context.Context, st State, resticErr error) health.Condition {
 	here := s.Host.Server
-	c := health.Fail(health.VolumeRestoreUnready, "", "%s couldn't restore all of the other server's volumes.", here)
+	c := health.Fail(healthcode.VolumeRestoreUnready, "", nil).Say("%s couldn't restore all of the other server's volumes.", here)
 
 	var all []volumes.Backup
 	byStorage := map[string][]volumes.Backup{}

@@ -23,6 +23,7 @@ import (
 	"kineshim/backup/store"
 	"kineshim/internal/config"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/k3s/k3sdata"
 	"kineshim/kineshim/native"
 	"kineshim/testkit/enginehost"
@@ -157,8 +158,8 @@ func TestServer_BacksUpOnlyTheRealDirectory(t *testing.T) {
 	check(t, os.Remove(r.path("unused/file")))
 	r.run()
 	r.requireFailing(0)
-	r.requireFailing(4*time.Hour, health.VolumeBackupOld)
-	r.requireFailing(100*time.Hour, health.VolumeBackupOld, health.VolumeCheckFailed)
+	r.requireFailing(4*time.Hour, healthcode.VolumeBackupOld)
+	r.requireFailing(100*time.Hour, healthcode.VolumeBackupOld, healthcode.VolumeCheckFailed)
 	first := *r.published("data")
 	rollBack := func() { check(t, k3sdata.Set(t.Context(), r.KV, volumes.CatalogPrefix+"data", nil)) }
 	rollBack()
@@ -175,7 +176,7 @@ func TestServer_BacksUpOnlyTheRealDirectory(t *testing.T) {
 		func() { // the timer notices, although no backup is due
 			check(t, os.Remove(r.path("data")))
 			r.Run(t.Context(), func([]health.Condition) {}, func(error) {})
-			r.requireFailing(0, health.VolumeBackupFailed)
+			r.requireFailing(0, healthcode.VolumeBackupFailed)
 		},
 		func() { r.fill("data") },
 		func() { // only the repository knows
@@ -188,7 +189,7 @@ func TestServer_BacksUpOnlyTheRealDirectory(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), "release") || *r.published("data") != first {
 			t.Fatalf("fault %d: got %v and %+v", i, err, r.published("data"))
 		}
-		r.requireFailing(0, health.VolumeBackupFailed)
+		r.requireFailing(0, healthcode.VolumeBackupFailed)
 	}
 	check(t, r.Host.Adopt(t.Context(), r.KV, r.state().Known, claim("data"), r.path("data"),
 		volumes.Origin{Operation: volumes.Release}))
@@ -198,7 +199,7 @@ func TestServer_BacksUpOnlyTheRealDirectory(t *testing.T) {
 		t.Error("no backup followed the release")
 	}
 	t.Setenv("PATH", "")
-	r.requireFailing(0, health.VolumeBackupFailed)
+	r.requireFailing(0, healthcode.VolumeBackupFailed)
 }
 
 func TestServer_PrunesOnlyAnIntactRepository(t *testing.T) {
@@ -220,7 +221,7 @@ func TestServer_PrunesOnlyAnIntactRepository(t *testing.T) {
 		if err := r.Maintain(t.Context(), true); err == nil || r.published("deleted") == nil {
 			t.Fatalf("pruned without %s: %v", lost, err)
 		}
-		r.requireFailing(0, health.VolumeCheckFailed)
+		r.requireFailing(0, healthcode.VolumeCheckFailed)
 		check(t, os.Rename(aside, lost))
 	}
 	u = r.state().upkeep

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/volumes"
 	"kineshim/volumes/capture"
 	"kineshim/volumes/kept"
@@ -122,7 +123,7 @@ func (r *scheduler) spareForecast(all []health.Condition, err error) []health.Co
 		return all
 	}
 	return health.Report(all).Where(func(c health.Condition) bool {
-		return c.Code != health.VolumeRecoveryUnready && c.Code != health.VolumeRecoveryLapsed
+		return c.Code != healthcode.VolumeRecoveryUnready && c.Code != healthcode.VolumeRecoveryLapsed
 	})
 }
 

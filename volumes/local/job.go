@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/rootjob"
 	"kineshim/proto"
 	"kineshim/volumes"
@@ -80,7 +81,7 @@ func (s *Session) retire(ctx context.Context) error {
 // hasReported reports whether the daemon expects this unit's conditions.
 func (s *Session) hasReported() bool {
 	return slices.ContainsFunc(proto.ReportOf(s.Daemon.Status.GetConditions()), func(c health.Condition) bool {
-		return c.Code == health.VolumeBackupFailed && c.Subject == s.Daemon.Self() && !c.Unsupported
+		return c.Code == healthcode.VolumeBackupFailed && c.Subject == s.Daemon.Self() && !c.Unsupported
 	})
 }
 

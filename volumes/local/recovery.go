@@ -6,6 +6,7 @@ import (
 
 	"kineshim/backup/backupflags"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/rootjob"
 	"kineshim/proto"
 	"kineshim/volumes"
@@ -47,7 +48,7 @@ func (s *Session) updateForecast(ctx context.Context) {
 	r := s.recoverer()
 	r.LapseFile = "" // the obstacles' clocks belong to the timer
 	if all, _, _, err := r.Watch(ctx, claims, nil); err == nil {
-		s.report(ctx, []health.Condition{health.Report(all).Get(health.VolumeRecoveryUnready, "")})
+		s.report(ctx, []health.Condition{health.Report(all).Get(healthcode.VolumeRecoveryUnready, "")})
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"kineshim/internal/health/healthcode"
 	"kineshim/volumes"
 	"kineshim/workloads/rules"
 )
@@ -229,7 +230,7 @@ func TestRecovered_NamesOnlyASiblingThatStaysBehind(t *testing.T) {
 			Origin: volumes.Origin{At: time.Now(), LastAlive: lostAt}}}
 
 		got := recovered("node2", f.volumes, known, *f)
-		if strings.HasSuffix(got.Remedy[0], ": shop/media") != c.named || len(got.Cases()) != 1 {
+		if strings.HasSuffix(got.Remedy[0], ": shop/media") != c.named || len(healthcode.Cases(got)) != 1 {
 			t.Errorf("%s: got %+v; want one case, and shop/media named: %t", name, got, c.named)
 		}
 	}

@@ -25,6 +25,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	pb "kineshim/proto"
 	"kineshim/volumes"
 	"kineshim/volumes/restore"
@@ -252,10 +253,10 @@ func TestRecoverer_ReportsWhatIsDoneDuringALargeDownload(t *testing.T) {
 		for _, c := range conditions {
 			byCode[c.Code] = c
 		}
-		if got := byCode[health.VolumeRecovered].Details; len(got) != 1 || !strings.HasPrefix(got[0], "shop/data ") {
+		if got := byCode[healthcode.VolumeRecovered].Details; len(got) != 1 || !strings.HasPrefix(got[0], "shop/data ") {
 			t.Errorf("the recovered claims are %q; want shop/data", got)
 		}
-		if got := byCode[health.VolumeRecoveryUnready]; got.Status != health.OK || len(got.Recoveries) == 0 {
+		if got := byCode[healthcode.VolumeRecoveryUnready]; got.Status != health.OK || len(got.Get(healthcode.Recoveries)) == 0 {
 			t.Errorf("the forecast is %+v; want the recovery of shop/web", got)
 		}
 	})

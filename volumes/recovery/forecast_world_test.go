@@ -24,6 +24,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	pb "kineshim/proto"
 	"kineshim/volumes"
 	"kineshim/volumes/restore"
@@ -128,15 +129,15 @@ func (s *site) loss(context.Context) (*pb.LossVerdict, error) {
 func (s *site) status(context.Context) (*pb.StatusResponse, error) {
 	condition := func(code health.Code, subject string, fails bool) health.Condition {
 		if fails {
-			return health.Fail(code, subject, "It fails.")
+			return health.Fail(code, subject, nil).Say("It fails.")
 		}
 		return health.Pass(code, subject)
 	}
 
 	status := &pb.StatusResponse{Node: "node2", Conditions: pb.Conditions(health.Report{
-		condition(health.MemberUnreachable, "node1", s.silent > 0), condition(health.FailoverPaused, "", s.paused),
-		condition(health.VolumeBackupOld, "", s.backupsAreOld),
-		condition(health.PowerSwitchTrouble, "node2", s.switchFails),
+		condition(healthcode.MemberUnreachable, "node1", s.silent > 0), condition(healthcode.FailoverPaused, "", s.paused),
+		condition(healthcode.VolumeBackupOld, "", s.backupsAreOld),
+		condition(healthcode.PowerSwitchTrouble, "node2", s.switchFails),
 	})}
 	if s.hasSwitch {
 		status.Applications = &pb.ApplicationList{PowerSwitches: []string{"node1"}}

@@ -8,6 +8,7 @@ import (
 	core "k8s.io/api/core/v1"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/volumes"
 	"kineshim/workloads/rules"
 )
@@ -41,7 +42,7 @@ func (r *Recoverer) lapsed(f facts, all []prospect, report health.Report, foreca
 	isOrdinary := f.isOrdinary(report)
 	clockErr := r.timeLapses(lapses, isOrdinary)
 	if len(lapses) == 0 {
-		return health.Pass(health.VolumeRecoveryLapsed, "")
+		return health.Pass(healthcode.VolumeRecoveryLapsed, "")
 	}
 
 	overdue := slices.DeleteFunc(lapses, func(l lapse) bool {
@@ -49,7 +50,7 @@ func (r *Recoverer) lapsed(f facts, all []prospect, report health.Report, foreca
 		return l.lasted < lapseAfter && !isUntimed
 	})
 	if len(overdue) == 0 || !isOrdinary {
-		return health.Unsure(health.VolumeRecoveryLapsed, "",
+		return health.Unsure(healthcode.VolumeRecoveryLapsed, "", nil).Say(
 			"An obstacle is recent, or is due to an outage, planned work or a failing backup.")
 	}
 	return describeLapses(r.Restorer.Host.Server, overdue)
@@ -81,7 +82,7 @@ func (f facts) lapses(all []prospect, report health.Report) (lapses []lapse) {
 func describeLapses(server string, overdue []lapse) health.Condition {
 	slices.SortStableFunc(overdue, func(a, b lapse) int { return cmp.Compare(a.lasted, b.lasted) })
 
-	c := health.Fail(health.VolumeRecoveryLapsed, "",
+	c := health.Fail(healthcode.VolumeRecoveryLapsed, "", nil).Say(
 		"For an hour, %s has been unable to recover an application automatically.", server).Do(remedy)
 	for _, l := range overdue {
 		if l.application == wholeForecast {
@@ -89,7 +90,7 @@ func describeLapses(server string, overdue []lapse) health.Condition {
 			continue
 		}
 		c = c.Because(l.application + ": " + l.obstacle)
-		c.Recoveries = append(c.Recoveries, health.Recovery{Application: l.application, Obstacle: l.obstacle})
+		c = c.Add(healthcode.Recoveries, healthcode.Recovery{Application: l.application, Obstacle: l.obstacle})
 	}
 	return c
 }
@@ -97,9 +98,9 @@ func describeLapses(server string, overdue []lapse) health.Condition {
 // isOrdinary reports whether both servers are known to be up, without a pause or maintenance. At any
 // other time, obstacles are expected.
 func (f facts) isOrdinary(report health.Report) bool {
-	otherIsReachable := report.Get(health.MemberUnreachable, f.verdict.GetServer()).Status == health.OK
+	otherIsReachable := report.Get(healthcode.MemberUnreachable, f.verdict.GetServer()).Status == health.OK
 	otherAnswers := otherIsReachable && f.verdict.GetSilentMs() == 0
-	isPaused := report.Get(health.FailoverPaused, "").Fails()
+	isPaused := report.Get(healthcode.FailoverPaused, "").Fails()
 
 	return otherAnswers && !isPaused && !isOutOfService(f.own) && !isOutOfService(f.other)
 }
@@ -115,8 +116,8 @@ func isOutOfService(n *core.Node) bool {
 // backupHasAlarm reports whether the backup of one of the claims has failed, or is late while the
 // backups have an alarm. A backup that only hangs gets no alarm for two hours.
 func (f facts) backupHasAlarm(c candidate, report health.Report) bool {
-	backupsHaveAlarm := report.Get(health.VolumeBackupOld, "").Fails() ||
-		report.Get(health.VolumeBackupFailed, f.verdict.GetServer()).Fails()
+	backupsHaveAlarm := report.Get(healthcode.VolumeBackupOld, "").Fails() ||
+		report.Get(healthcode.VolumeBackupFailed, f.verdict.GetServer()).Fails()
 
 	return slices.ContainsFunc(c.claims, func(claim volumes.Volume) bool {
 		entry := f.catalog[claim.UID]

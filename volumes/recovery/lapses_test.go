@@ -15,10 +15,12 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/health"
-	"kineshim/internal/health/healthtest"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/record"
 	pb "kineshim/proto"
 	"kineshim/status/alarm"
+	"kineshim/status/collector"
+	"kineshim/status/healthtest"
 	"kineshim/status/hostreport"
 )
 
@@ -30,7 +32,7 @@ type alarmedSite struct {
 	stopped bool
 
 	store      *hostreport.Store
-	collector  *health.Collector
+	collector  *collector.Collector
 	report     atomic.Pointer[health.Report]
 	stopDaemon func()
 	// read counts the messages that pass has returned.
@@ -48,7 +50,7 @@ func withAlarms(t *testing.T, scenario func(*alarmedSite)) {
 }
 
 func (s *alarmedSite) startDaemon() {
-	s.store, s.collector = hostreport.Open("node2", s.dir), &health.Collector{Self: "node2"}
+	s.store, s.collector = hostreport.Open("node2", s.dir), &collector.Collector{Self: "node2"}
 	s.collect()
 
 	self := record.Member{Name: "node2", Role: record.Data}
@@ -72,9 +74,9 @@ func (s *alarmedSite) startDaemon() {
 // collect lets all other checks pass, so that any message is about the recovery.
 func (s *alarmedSite) collect() {
 	own := health.Report(s.store.Conditions()).Where(func(c health.Condition) bool {
-		return c.Code == health.VolumeRecoveryUnready || c.Code == health.VolumeRecoveryLapsed
+		return c.Code == healthcode.VolumeRecoveryUnready || c.Code == healthcode.VolumeRecoveryLapsed
 	})
-	members := []health.Member{{Name: "node2", Server: true, Primary: true}}
+	members := []collector.Member{{Name: "node2", Server: true, Primary: true}}
 	s.report.Store(new(s.collector.Collect(time.Now(), append(own, healthtest.Passed("node2")...), members)))
 }
 
@@ -210,7 +212,7 @@ func TestLapse_IsNotSentWithAnExcuse(t *testing.T) {
 				inject(s, s.tenants[0])
 				s.expect(65)
 
-				if !s.report.Load().Get(health.VolumeRecoveryUnready, "node2").Fails() {
+				if !s.report.Load().Get(healthcode.VolumeRecoveryUnready, "node2").Fails() {
 					t.Error("the forecast has no obstacle")
 				}
 			})

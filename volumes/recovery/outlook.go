@@ -13,6 +13,7 @@ import (
 	"kineshim/internal/bytesize"
 	"kineshim/internal/fsutil"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	pb "kineshim/proto"
 	"kineshim/volumes"
 	"kineshim/volumes/restic"
@@ -46,7 +47,7 @@ func (r *Recoverer) askDaemon(ctx context.Context, f facts) daemonView {
 
 	report := pb.ReportOf(status.GetConditions())
 	isConfigured := slices.Contains(status.GetApplications().GetPowerSwitches(), f.verdict.GetServer())
-	return daemonView{report, isConfigured && !report.Get(health.PowerSwitchTrouble, status.GetNode()).Fails()}
+	return daemonView{report, isConfigured && !report.Get(healthcode.PowerSwitchTrouble, status.GetNode()).Fails()}
 }
 
 // foresee returns a prospect for each candidate, in the same order.

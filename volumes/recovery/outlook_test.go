@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/volumes"
 )
 
@@ -17,12 +18,12 @@ import (
 func (s *site) expectForecast(when, want string, wantDue bool) {
 	s.t.Helper()
 	report, due := s.watch()
-	c := report.Get(health.VolumeRecoveryUnready, "")
-	if len(c.Recoveries) != 1 {
+	c := report.Get(healthcode.VolumeRecoveryUnready, "")
+	if len(c.Get(healthcode.Recoveries)) != 1 {
 		s.t.Fatalf("%s: the forecast is %+v, want one application", when, c)
 	}
 
-	got := c.Recoveries[0].Obstacle
+	got := c.Get(healthcode.Recoveries)[0].Obstacle
 	if !strings.Contains(got, want) || (got == "") != (want == "") || due != wantDue {
 		s.t.Errorf("%s: the obstacle is %q, and due is %t; want %q and %t", when, got, due, want, wantDue)
 	}
@@ -149,7 +150,7 @@ func TestRecovered_KeepsTheLatestInALongList(t *testing.T) {
 	}
 
 	submitted := health.Report{recovered("node2", all, known, facts{})}.Sanitized()
-	if got := submitted[0].Cases()[0]; !strings.HasPrefix(got, "shop/data29 ") {
+	if got := healthcode.Cases(submitted[0])[0]; !strings.HasPrefix(got, "shop/data29 ") {
 		t.Errorf("the first case is %q, want the latest recovery", got)
 	}
 }
@@ -161,8 +162,8 @@ func TestWatch_PromisesARecoveryDespiteARemark(t *testing.T) {
 		Workloads: []string{"shop/wiki"}, remarks: []string{"one", "two"},
 	})
 
-	want := []health.Recovery{{Application: "shop/wiki", Remark: "one; two"}}
-	if got := r.forecast; !slices.Equal(got.Recoveries, want) || len(got.Details) > 0 {
+	want := []healthcode.Recovery{{Application: "shop/wiki", Remark: "one; two"}}
+	if got := r.forecast; !slices.Equal(got.Get(healthcode.Recoveries), want) || len(got.Details) > 0 {
 		t.Errorf("the forecast is %+v, want %v without details", got, want)
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"kineshim/backup/catalog"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/volumes"
 	"kineshim/volumes/restic"
 	"kineshim/volumes/restore"
@@ -38,7 +39,7 @@ func (r *Recoverer) Watch(ctx context.Context, all []volumes.Volume,
 		return []health.Condition{r.forecast, r.recovered}, false, true, nil
 	}
 
-	r.forecast = health.Fail(health.VolumeRecoveryUnready, "",
+	r.forecast = health.Fail(healthcode.VolumeRecoveryUnready, "", nil).Say(
 		"%s may not be able to recover an application automatically.", here).Do(remedy)
 
 	f, candidates, err := r.assess(ctx, all)
@@ -72,11 +73,11 @@ func (r *Recoverer) Watch(ctx context.Context, all []volumes.Volume,
 	}
 
 	for _, name := range r.arriving() {
-		r.forecast.Recoveries = append(r.forecast.Recoveries, health.Recovery{Application: name})
+		r.forecast = r.forecast.Add(healthcode.Recoveries, healthcode.Recovery{Application: name})
 	}
 
 	if len(r.forecast.Details) == 0 {
-		r.forecast = health.Condition{Code: r.forecast.Code, Status: health.OK, Recoveries: r.forecast.Recoveries}
+		r.forecast = health.Condition{Code: r.forecast.Code, Status: health.OK, Fields: r.forecast.Fields}
 	}
 	return []health.Condition{r.forecast, r.recovered, lapsed}, due, expected, nil
 }
@@ -148,13 +149,13 @@ func (r *Recoverer) addToForecast(f facts, c candidate) {
 
 	for _, name := range c.Workloads {
 		// Each replica of a StatefulSet has its own claims. Readers take an application's first entry.
-		at := 0
+		all, at := r.forecast.Get(healthcode.Recoveries), 0
 		if c.Obstacle == "" {
-			at = len(r.forecast.Recoveries)
+			at = len(all)
 		}
-		r.forecast.Recoveries = slices.Insert(r.forecast.Recoveries, at, health.Recovery{
+		r.forecast = r.forecast.With(healthcode.Recoveries, slices.Insert(all, at, healthcode.Recovery{
 			Application: name, Obstacle: c.Obstacle, Remark: strings.Join(c.remarks, "; "), AfterReboot: f.rebooted,
-		})
+		}))
 
 		if why := cmp.Or(c.Obstacle, c.late); why != "" {
 			r.forecast = r.forecast.Because(name + ": " + why)
@@ -180,7 +181,7 @@ func firstLine(err error) string {
 // recovered returns the result of VolumeRecovered. The latest recovery comes first, because reports and
 // messages omit lines at the end. Without facts, it names no claims that were left behind.
 func recovered(here string, all []volumes.Volume, known volumes.Catalog, f facts) health.Condition {
-	c := health.Fail(health.VolumeRecovered, "",
+	c := health.Fail(healthcode.VolumeRecovered, "", nil).Say(
 		"%s has recovered applications from their backups, without their latest changes.", here)
 
 	var claims []volumes.Volume

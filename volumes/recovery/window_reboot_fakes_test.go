@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/process/service"
 	"kineshim/restarts"
 	"kineshim/workloads/rules"
@@ -45,7 +46,7 @@ func (s nightServer) Work(context.Context, time.Time) (w restarts.Work, _ error)
 }
 
 func (s nightServer) RequireHealthy(_ context.Context, ignore func(health.Condition) bool) error {
-	failedBackup := s.backupFails && s.backupFailed && !ignore(health.Fail(health.VolumeBackupFailed, "node1", ""))
+	failedBackup := s.backupFails && s.backupFailed && !ignore(health.Fail(healthcode.VolumeBackupFailed, "node1", nil))
 	if !s.on || s.marked || failedBackup || time.Now().Before(s.sickUntil) {
 		return errors.New("the cluster isn't healthy")
 	}

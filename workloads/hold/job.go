@@ -11,6 +11,7 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/rootjob"
 	"kineshim/k3s/k3sconfig"
 	"kineshim/k3s/k3smove"
@@ -64,10 +65,10 @@ func applyIfEnabled(ctx context.Context, kv etcdserverpb.KVClient, cfg config.No
 
 func condition(self string, refusals []Refusal, err error) health.Condition {
 	if err != nil {
-		return health.Unsure(health.PodsNotHeld, self, fmt.Sprintf("can't hold the pods that write files: %v", err))
+		return health.Unsure(healthcode.PodsNotHeld, self, nil).Say("%s", fmt.Sprintf("can't hold the pods that write files: %v", err))
 	}
 
-	c := health.Fail(health.PodsNotHeld, self,
+	c := health.Fail(healthcode.PodsNotHeld, self, nil).Say(
 		"Kubernetes may replace a pod that writes files without proof, as seen by %s.", self)
 	for _, r := range refusals {
 		c = c.Because(fmt.Sprintf("%s: can't change the tolerations of pod %s: %v", self, r.Pod, r.Err))

@@ -11,6 +11,7 @@ import (
 
 	"kineshim/internal/cli/abridge"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/rootjob"
 	"kineshim/k3s/k3sconfig"
 	"kineshim/k3s/k3ssetup"
@@ -102,11 +103,11 @@ func (s Server) pullIfEnabled(ctx context.Context, d *rootjob.Daemon, backOff bo
 func condition(self string, missing []string, err error) health.Condition {
 	switch {
 	case err != nil && !errors.Is(err, errDisabled):
-		return health.Unsure(health.ImageMissing, self, fmt.Sprintf("%s's images can't be checked: %v", self, err))
+		return health.Unsure(healthcode.ImageMissing, self, nil).Say("%s", fmt.Sprintf("%s's images can't be checked: %v", self, err))
 	case len(missing) == 0:
-		return health.Pass(health.ImageMissing, self)
+		return health.Pass(healthcode.ImageMissing, self)
 	}
-	return health.Fail(health.ImageMissing, self, "%s lacks %d of the images that it needs for a failover.",
+	return health.Fail(healthcode.ImageMissing, self, nil).Say("%s lacks %d of the images that it needs for a failover.",
 		self, len(missing)).Because(abridge.List(missing, maxListed)...).
 		Do("Fix the cause, and retry on "+self+": sudo shimctl images pull", credentialsHint)
 }

@@ -15,7 +15,7 @@ import (
 	"kineshim/failover/control"
 	"kineshim/failover/report"
 	"kineshim/internal/config"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/k3s/k3ssetup"
 	pb "kineshim/proto"
 	"kineshim/raftwitness/transport"
@@ -87,7 +87,7 @@ func catalogEntry(stored volumes.Entry) workloads.CatalogEntry {
 	origin := stored.Origin
 	leftFiles := origin.Operation == volumes.Release && origin.From != stored.Source.Server
 	if origin.Operation == volumes.Restore || leftFiles {
-		e.Restore = health.Restore{Claim: stored.Ref(), At: origin.At, BackupAt: origin.BackupTime, Released: leftFiles}
+		e.Restore = healthcode.Restore{Claim: stored.Ref(), At: origin.At, BackupAt: origin.BackupTime, Released: leftFiles}
 	}
 
 	if origin.Operation == volumes.Move {

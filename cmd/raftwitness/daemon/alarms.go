@@ -12,6 +12,7 @@ import (
 	"kineshim/internal/config"
 	"kineshim/internal/config/settings"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/record"
 	"kineshim/status/alarm"
 	"kineshim/status/members"
@@ -57,7 +58,7 @@ func (w *witness) newNotifiers(v *voter) (cluster, host *alarm.Service) {
 func (w *witness) alarmView(v *voter) alarm.View {
 	r := w.report(v)
 	if w.diskReporter() != v {
-		r = r.Where(func(c health.Condition) bool { return c.Code != health.DiskTrouble })
+		r = r.Where(func(c health.Condition) bool { return c.Code != healthcode.DiskTrouble })
 
 		// This raises no alarm, but one that was sent for this cluster stays open until the disk is fine.
 		own := w.disk.Condition(w.self(v))

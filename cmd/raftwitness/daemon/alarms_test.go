@@ -7,6 +7,7 @@ import (
 
 	"kineshim/internal/fsutil"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/raftwitness/member"
 	"kineshim/status/members"
 	"kineshim/status/witnesschecks"
@@ -21,12 +22,12 @@ func TestAlarmView_FailedVoterStillSeesTheDisk(t *testing.T) {
 	w.voters.Store(&[]*voter{v})
 
 	w.disk.Update(fsutil.Usage{})
-	if c := w.alarmView(v).Report.Get(health.DiskTrouble, "w"); !c.Fails() || !c.Unsupported {
+	if c := w.alarmView(v).Report.Get(healthcode.DiskTrouble, "w"); !c.Fails() || !c.Unsupported {
 		t.Errorf("full disk: %+v", c)
 	}
 
 	w.disk.Update(fsutil.Usage{Free: 1 << 30})
-	if c := w.alarmView(v).Report.Get(health.DiskTrouble, "w"); c.Status != health.OK || c.Unsupported {
+	if c := w.alarmView(v).Report.Get(healthcode.DiskTrouble, "w"); c.Status != health.OK || c.Unsupported {
 		t.Errorf("healthy disk: %+v", c)
 	}
 }

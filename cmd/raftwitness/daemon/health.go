@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
+	"kineshim/status/collector"
 	"kineshim/status/members"
 	"kineshim/status/statuspage"
 	"kineshim/status/witnesschecks"
@@ -44,7 +46,7 @@ func (w *witness) collect(v *voter) health.Report {
 	self := w.self(v)
 	if err := v.err(); err != nil {
 		excluded := witnesschecks.Excluded(self, "This witness does not vote in this cluster.", err.Error())
-		return (&health.Collector{Self: self}).Collect(time.Now(), excluded, []health.Member{{Name: self}})
+		return (&collector.Collector{Self: self}).Collect(time.Now(), excluded, []collector.Member{{Name: self}})
 	}
 
 	rec, _ := v.node.Record()
@@ -55,7 +57,7 @@ func (w *witness) collect(v *voter) health.Report {
 		members.Listening(self, w.hosts.Absent(), nil),
 	}
 	if warnings := v.settings.Warnings(); len(warnings) > 0 { // only the servers know whether it has the current ones
-		own = append(own, health.Settings(self, warnings))
+		own = append(own, healthcode.Settings(self, warnings))
 	}
 	if s := v.node.Status(); s.Void != "" {
 		own = append(own, witnesschecks.Excluded(self, "This witness is no longer a member of the cluster.", s.Void)...)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/record"
 	"kineshim/internal/version"
 	"kineshim/raftwitness"
@@ -107,7 +108,7 @@ func withMembers(c statuspage.Cluster, report health.Report, r *record.Record, s
 	sit := witnesschecks.Situation(r, s, self)
 	sit.Serving = report.Serving()
 	for name := range sit.Unreachable {
-		sit.Unreachable[name] = report.Get(health.MemberUnreachable, name).Fails()
+		sit.Unreachable[name] = report.Get(healthcode.MemberUnreachable, name).Fails()
 	}
 	c.Machines = machines(r, s, sit)
 	c.Links = links(s, sit)

@@ -9,10 +9,12 @@ import (
 	"time"
 
 	"kineshim/internal/health"
-	"kineshim/internal/health/healthtest"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/record"
 	"kineshim/raftwitness"
 	"kineshim/status/alarm"
+	"kineshim/status/collector"
+	"kineshim/status/healthtest"
 	"kineshim/status/statuspage"
 	"kineshim/status/statuspage/pagetest"
 	"kineshim/status/witnesschecks"
@@ -21,17 +23,17 @@ import (
 // seen is what the witness shows while the servers answer with these reports; nil: one doesn't answer.
 func seen(r *record.Record, s raftwitness.Status, a, b health.Report) statuspage.Cluster {
 	reports := map[string]health.Report{"a": a, "b": b}
-	members := []health.Member{{Name: "w"}}
+	members := []collector.Member{{Name: "w"}}
 	var servers []alarm.Other
 	for _, m := range r.Members[:2] {
 		answered := reports[m.Name] != nil
 		servers = append(servers, alarm.Other{Member: m, Answered: answered})
-		members = append(members, health.Member{
+		members = append(members, collector.Member{
 			Name: m.Name, Server: true, Primary: m.Name == r.Primary, Answered: answered, Report: reports[m.Name],
 		})
 	}
 	inferred := witnesschecks.Inferred(r, s, "w", servers, reports)
-	report := (&health.Collector{Self: "w"}).Collect(time.Now(), inferred, members)
+	report := (&collector.Collector{Self: "w"}).Collect(time.Now(), inferred, members)
 	c := withMembers(statuspage.Cluster{}, report, r, s, "w")
 	c.Show(report.Where(func(c health.Condition) bool { return c.Subject != "w" }), facts(r, "w", time.Now()))
 	return c
@@ -148,12 +150,12 @@ func TestSeen_ShowsProbes(t *testing.T) {
 
 func TestSeen_NoPartContradictsAnother(t *testing.T) {
 	serving := health.Pass(health.DatastoreUnavailable, "")
-	outage := health.Fail(health.DatastoreUnavailable, "", "DATASTORE UNAVAILABLE")
-	disarmed := health.Failover("a", "b", false)
-	together := []health.Condition{health.Pass(health.MemberUnreachable, "a"), health.Pass(health.MemberUnreachable, "b")}
+	outage := health.Fail(health.DatastoreUnavailable, "", nil).Say("DATASTORE UNAVAILABLE")
+	disarmed := healthcode.Failover("a", "b", false)
+	together := []health.Condition{health.Pass(healthcode.MemberUnreachable, "a"), health.Pass(healthcode.MemberUnreachable, "b")}
 	report := func(own ...health.Condition) health.Report {
-		servers := []health.Member{{Name: "a", Server: true}, {Name: "b", Server: true}}
-		return (&health.Collector{}).Collect(time.Now(), append(own, together...), servers)
+		servers := []collector.Member{{Name: "a", Server: true}, {Name: "b", Server: true}}
+		return (&collector.Collector{}).Collect(time.Now(), append(own, together...), servers)
 	}
 
 	// What a and b answer.
@@ -163,9 +165,9 @@ func TestSeen_NoPartContradictsAnother(t *testing.T) {
 		"only b, in 0.1.0":   {nil, mute},
 		"not armed":          {report(serving, disarmed), report(serving, disarmed)},
 		"an outage":          {report(outage, disarmed), report(outage, disarmed)},
-		"b is lost":          {report(serving, disarmed, health.Unreachable("b", true)), nil},
-		"a is lost":          {nil, report(outage, disarmed, health.Unreachable("a", true))},
-		"a and b are parted": {report(serving, disarmed, health.Unreachable("b", true)), report(outage, disarmed)},
+		"b is lost":          {report(serving, disarmed, healthcode.Unreachable("b", true)), nil},
+		"a is lost":          {nil, report(outage, disarmed, healthcode.Unreachable("a", true))},
+		"a and b are parted": {report(serving, disarmed, healthcode.Unreachable("b", true)), report(outage, disarmed)},
 	}
 	leaders := []raftwitness.Status{{}, {LeaderName: "a"}, {LeaderName: "b"}, {LeaderName: "a", LeaderHeard: time.Minute}}
 

@@ -7,6 +7,7 @@ import (
 
 	"kineshim/internal/health"
 	"kineshim/internal/timers"
+	"kineshim/status/words"
 )
 
 // stopTimeout is how long a clean stop can take. TimeoutStopSec in
@@ -27,7 +28,7 @@ func (w *witness) showStatus(ctx context.Context) {
 				worst = r
 			}
 		}
-		w.systemd.Status(votesLine(len(running), len(w.all())-len(running)) + ". " + worst.Headline())
+		w.systemd.Status(votesLine(len(running), len(w.all())-len(running)) + ". " + words.Headline(worst))
 		if !timers.Sleep(ctx, timers.Align(statusInterval)) {
 			return
 		}

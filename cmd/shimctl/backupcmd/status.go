@@ -13,6 +13,7 @@ import (
 	"kineshim/cmd/shimctl/statuscmd"
 	"kineshim/internal/cli/termsafe"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/proto"
 	"kineshim/status/alarm"
 	"kineshim/status/checks"
@@ -42,7 +43,7 @@ The exit code is 1 if no backup is set up or running, or if one of its checks fa
 
 func showStatus(out io.Writer, st *proto.StatusResponse) error {
 	report := checks.Report(st)
-	ofBackup := report.Where(func(c health.Condition) bool { return alarm.Kind(c.Code.Check().Alarm) == alarm.Backup })
+	ofBackup := report.Where(func(c health.Condition) bool { return alarm.Kind(healthcode.Lookup(c.Code).Alarm) == alarm.Backup })
 	summary := statustext.Overview(st, report).Backup
 
 	columns, _ := termsafe.Size(out)

@@ -7,8 +7,9 @@ import (
 	"kineshim/cmd/shimctl/internal/clitest"
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/internal/health"
-	"kineshim/internal/health/healthtest"
+	"kineshim/internal/health/healthcode"
 	"kineshim/proto"
+	"kineshim/status/healthtest"
 )
 
 func TestBackupStatus(t *testing.T) {
@@ -22,10 +23,10 @@ func TestBackupStatus(t *testing.T) {
 		says   string
 	}{
 		"current":           {stored, passed, exitcode.OK, "backup to /mnt/nas: all changes are stored"},
-		"unrelated problem": {stored, healthtest.Report(*health.DiskTrouble.Check()), exitcode.OK, "is backed up"},
+		"unrelated problem": {stored, healthtest.Report(*healthcode.Lookup(healthcode.DiskTrouble)), exitcode.OK, "is backed up"},
 		"not set up":        {nil, passed, exitcode.Failed, "shimctl backup setup"},
-		"behind":            {stored, healthtest.Report(*health.BackupBehind.Check()), exitcode.Failed, "backup_behind"},
-		"outage":            {stored, healthtest.Report(*health.DatastoreUnavailable.Check()), exitcode.Failed, "unknown"},
+		"behind":            {stored, healthtest.Report(*healthcode.Lookup(healthcode.BackupBehind)), exitcode.Failed, "backup_behind"},
+		"outage":            {stored, healthtest.Report(*healthcode.Lookup(health.DatastoreUnavailable)), exitcode.Failed, "unknown"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			st := clitest.Paired()
@@ -34,7 +35,7 @@ func TestBackupStatus(t *testing.T) {
 
 			r := clitest.ShimctlWith(NewBackup).Invoke(t, []string{socket}, "", "backup", "status")
 			r.Expect(t, c.code, c.says)
-			if strings.Contains(r.Stdout, string(health.DiskTrouble)) {
+			if strings.Contains(r.Stdout, string(healthcode.DiskTrouble)) {
 				t.Errorf("it shows an unrelated problem:\n%s", r.Stdout)
 			}
 		})

@@ -12,6 +12,7 @@ import (
 	"kineshim/cmd/shimctl/internal/render"
 	"kineshim/databases/appsecret"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/proto"
 	"kineshim/workloads/kubeconfig"
 )
@@ -109,7 +110,7 @@ func (s session) noteRestart(ctx context.Context) {
 		return
 	}
 	due := proto.ReportOf(st.GetConditions()).Where(func(c health.Condition) bool {
-		return c.Code == health.RestartNeeded && c.Fails()
+		return c.Code == healthcode.RestartNeeded && c.Fails()
 	})
 	if len(due) > 0 {
 		s.note(due[0].Summary + " For the steps, see shimctl status.")

@@ -19,6 +19,7 @@ import (
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/doctor/finding"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/proto"
 	"kineshim/status/hostreport"
 )
@@ -60,7 +61,7 @@ func TestDoctor_RendersReport(t *testing.T) {
 
 func TestDoctor_LeadsToExplain(t *testing.T) {
 	r := sickly()
-	codes := []health.Code{health.UnitDisabled, "of_a_newer_release", health.BackupBehind, health.UnitDisabled}
+	codes := []health.Code{healthcode.UnitDisabled, "of_a_newer_release", healthcode.BackupBehind, healthcode.UnitDisabled}
 	for _, code := range codes {
 		r.Findings = append(r.Findings, finding.Finding{Level: finding.Warn, Code: code})
 	}
@@ -160,7 +161,7 @@ func TestSubmit_CoversAllChecksOfUnit(t *testing.T) {
 	}
 
 	for _, c := range store.Conditions() {
-		if c.Code.Check().Unit == health.ChecksUnit && c.Status != health.OK {
+		if healthcode.Lookup(c.Code).Unit == healthcode.ChecksUnit && c.Status != health.OK {
 			t.Errorf("got %+v, want a pass", c)
 		}
 	}

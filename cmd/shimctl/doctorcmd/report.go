@@ -11,6 +11,7 @@ import (
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/doctor/finding"
+	"kineshim/internal/health/healthcode"
 )
 
 // Display is how a report is printed.
@@ -79,7 +80,7 @@ func renderReport(r finding.Report, wide bool) string {
 func explainedCodes(r finding.Report) []string {
 	var codes []string
 	for _, f := range r.Findings {
-		if f.Code.Check().Meaning != "" {
+		if healthcode.Lookup(f.Code).Code != "" {
 			codes = append(codes, string(f.Code))
 		}
 	}

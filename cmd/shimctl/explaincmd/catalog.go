@@ -8,7 +8,9 @@ import (
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/internal/cli/textinput"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/status/alarm"
+	"kineshim/status/words"
 )
 
 // catalog has explanations. It is the output of -o json.
@@ -24,19 +26,19 @@ type codeEntry struct {
 	Impact health.Impact `json:"impact"`
 	// Alarm is the kind of alarm that it causes; "": none.
 	Alarm string `json:"alarm,omitempty"`
-	health.Explanation
+	words.Explanation
 }
 
 type alarmEntry struct {
 	Kind  alarm.Kind    `json:"kind"`
 	Codes []health.Code `json:"codes"`
-	health.Explanation
+	words.Explanation
 }
 
 func newCatalog(manual health.Manual) catalog {
 	c := catalog{Terms: glossary(manual), Alerts: alerts(manual)}
-	for _, check := range health.Checks {
-		explanation, _ := manual.Explain(check.Code) // every check is known
+	for _, check := range healthcode.Checks {
+		explanation, _ := words.Explain(manual, check.Code) // every check is known
 		c.Codes = append(c.Codes, codeEntry{check.Code, check.Impact, check.Alarm, explanation})
 	}
 	slices.SortFunc(c.Codes, func(a, b codeEntry) int { return cmp.Compare(a.Code, b.Code) })

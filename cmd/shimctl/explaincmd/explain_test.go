@@ -11,6 +11,7 @@ import (
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/deploy"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/testkit/testenv"
 )
 
@@ -83,8 +84,8 @@ func TestExplain_JSON(t *testing.T) {
 
 	var all catalog
 	err := json.Unmarshal([]byte(shimctl.Invoke(t, nil, "", "explain", "-o", "json").Stdout), &all)
-	if err != nil || len(all.Codes) != len(health.Checks) {
-		t.Errorf("got %d codes, %v; want %d", len(all.Codes), err, len(health.Checks))
+	if err != nil || len(all.Codes) != len(healthcode.Checks) {
+		t.Errorf("got %d codes, %v; want %d", len(all.Codes), err, len(healthcode.Checks))
 	}
 }
 

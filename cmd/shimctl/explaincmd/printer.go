@@ -8,6 +8,7 @@ import (
 
 	"kineshim/internal/health"
 	"kineshim/status/overview/terminal"
+	"kineshim/status/words"
 )
 
 // printer lays out explanations as text.
@@ -81,7 +82,7 @@ func (p *printer) entries(found catalog) {
 	p.text.Lines("", "For the current problems and their do: lines, run on a server: sudo shimctl status")
 }
 
-func (p *printer) explanation(title string, e health.Explanation) {
+func (p *printer) explanation(title string, e words.Explanation) {
 	p.text.Lines("", title)
 	p.field("meaning", e.Meaning)
 	p.field("fix", e.Remedy)

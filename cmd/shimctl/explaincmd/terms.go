@@ -9,12 +9,13 @@ import (
 	"kineshim/deploy"
 	"kineshim/docs"
 	"kineshim/internal/health"
+	"kineshim/status/words"
 )
 
 // termEntry explains a term of the glossary, or an alert of Prometheus.
 type termEntry struct {
 	Name string `json:"name"`
-	health.Explanation
+	words.Explanation
 }
 
 var (
@@ -29,7 +30,7 @@ func glossary(manual health.Manual) (all []termEntry) {
 	_, table, _ := strings.Cut(docs.Glossary, "\n## Glossary\n")
 	for _, row := range glossaryRow.FindAllStringSubmatch(table, -1) {
 		meaning := strings.ReplaceAll(row[1]+": "+row[2], "**", "")
-		explanation := manual.ExplainIn(docs.GlossaryPage, meaning, "")
+		explanation := words.ExplainIn(manual, docs.GlossaryPage, meaning, "")
 		explanation.Pages = append(explanation.Pages, manual.Locate(docs.GlossaryPage+"#glossary"))
 
 		for _, term := range boldTerm.FindAllStringSubmatch(row[1], -1) {
@@ -54,7 +55,7 @@ func alerts(manual health.Manual) (all []termEntry) {
 
 	for _, group := range file.Groups {
 		for _, rule := range group.Rules {
-			all = append(all, termEntry{rule.Alert, health.Explanation{
+			all = append(all, termEntry{rule.Alert, words.Explanation{
 				Meaning: placeholder.ReplaceAllString(rule.Annotations.Summary, "<$1>"),
 				Remedy:  placeholder.ReplaceAllString(rule.Annotations.Action, "<$1>"),
 				Pages:   []string{manual.Locate("docs/reference/metrics.md")},

@@ -10,6 +10,7 @@ import (
 	. "kineshim/cmd/shimctl/internal/clitest"
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/proto"
 	"kineshim/workloads/identity"
 )
@@ -51,8 +52,8 @@ func (s *server) expectSubmitted(want health.Status) {
 	s.t.Helper()
 	select {
 	case got := <-s.submitted:
-		if len(got) != 1 || got[0].Code != health.ImageMissing || got[0].Status != want {
-			s.t.Errorf("submitted %+v, want only %s with status %v", got, health.ImageMissing, want)
+		if len(got) != 1 || got[0].Code != healthcode.ImageMissing || got[0].Status != want {
+			s.t.Errorf("submitted %+v, want only %s with status %v", got, healthcode.ImageMissing, want)
 		}
 	default:
 		s.t.Errorf("submitted nothing, want status %v", want)
@@ -97,7 +98,7 @@ func TestDisable_UndoesEnableWithoutK3s(t *testing.T) {
 
 // The timer's unit must not fail, and images that weren't checked must not count as present.
 func TestPull_ReportsWhyItDidNotRun(t *testing.T) {
-	passed := health.Pass(health.ImageMissing, "").Status
+	passed := health.Pass(healthcode.ImageMissing, "").Status
 	for name, c := range map[string]struct {
 		fault func(*server)
 		want  health.Status

@@ -21,6 +21,7 @@ import (
 	"kineshim/cmd/shimctl/internal/render"
 	"kineshim/internal/cli/termsafe"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/proto"
 	"kineshim/status/checks"
 )
@@ -141,7 +142,7 @@ func afterDamage(ctx context.Context, a *command.App, n *client.Node, results []
 	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
 	st, err := n.Control.Status(ctx, &proto.StatusRequest{})
-	damaged := checks.Report(st).Where(func(c health.Condition) bool { return c.Code == health.DataDamaged })
+	damaged := checks.Report(st).Where(func(c health.Condition) bool { return c.Code == healthcode.DataDamaged })
 	if advice := damaged.Do(); err == nil && len(advice) > 0 {
 		return advice
 	}

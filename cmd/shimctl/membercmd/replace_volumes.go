@@ -6,13 +6,13 @@ import (
 	"slices"
 	"strings"
 
-	"kineshim/internal/health"
+	"kineshim/internal/health/appstatus"
 )
 
 // renderVolumesLeft names the applications whose claims are only on a server that is being replaced,
 // and the command that brings them to the other one. canMove means that both servers still work.
-func renderVolumesLeft(all health.Applications, server, other string, canMove bool) string {
-	isOnlyThere := func(v health.Volume) bool {
+func renderVolumesLeft(all appstatus.Applications, server, other string, canMove bool) string {
+	isOnlyThere := func(v appstatus.Volume) bool {
 		isHostPath := path.IsAbs(v.Name)
 		return !isHostPath && slices.Equal(v.On, []string{server})
 	}

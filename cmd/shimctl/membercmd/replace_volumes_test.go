@@ -4,14 +4,14 @@ import (
 	"strings"
 	"testing"
 
-	"kineshim/internal/health"
+	"kineshim/internal/health/appstatus"
 )
 
 func TestRenderVolumesLeft_NamesOnlyClaimsOfThatServer(t *testing.T) {
-	all := health.Applications{Rows: []health.Application{
-		{Name: "shop/db", Volumes: []health.Volume{{Name: "data", On: []string{"a"}}}},
-		{Name: "shop/logs", Volumes: []health.Volume{{Name: "/var/log", On: []string{"a"}}}},
-		{Name: "shop/replicated", Volumes: []health.Volume{{Name: "files", On: []string{"a", "b"}}}},
+	all := appstatus.Applications{Rows: []appstatus.Application{
+		{Name: "shop/db", Volumes: []appstatus.Volume{{Name: "data", On: []string{"a"}}}},
+		{Name: "shop/logs", Volumes: []appstatus.Volume{{Name: "/var/log", On: []string{"a"}}}},
+		{Name: "shop/replicated", Volumes: []appstatus.Volume{{Name: "files", On: []string{"a", "b"}}}},
 	}}
 	for canMove, verb := range map[bool]string{true: "move", false: "restore"} {
 		got, want := renderVolumesLeft(all, "a", "b", canMove), "on b: sudo shimctl volumes "+verb+" --server a\n"

@@ -11,6 +11,7 @@ import (
 	"kineshim/doctor"
 	"kineshim/internal/config"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/process/service"
 	"kineshim/restarts/machine"
 )
@@ -52,7 +53,7 @@ func open(ctx context.Context, a *command.App) (*server, error) {
 
 // triggerJob saves the wait for this server's timer.
 func (s *server) triggerJob(ctx context.Context) {
-	if err := service.TriggerUnit(ctx, health.RestartUnit); err != nil {
+	if err := service.TriggerUnit(ctx, healthcode.RestartUnit); err != nil {
 		fmt.Fprintln(s.app.Stderr, "warning:", err)
 	}
 }

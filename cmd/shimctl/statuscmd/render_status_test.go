@@ -6,10 +6,11 @@ import (
 	"testing"
 
 	. "kineshim/cmd/shimctl/internal/clitest"
-	"kineshim/internal/health"
-	"kineshim/internal/health/healthtest"
+	"kineshim/internal/health/appstatus"
+	"kineshim/internal/health/healthcode"
 	"kineshim/proto"
 	"kineshim/status/checks/checkstest"
+	"kineshim/status/healthtest"
 )
 
 // TestRenderStatus_Golden compares what an operator reads in each situation with testdata/*.txt.
@@ -20,9 +21,9 @@ func TestRenderStatus_Golden(t *testing.T) {
 		"orphaned": Variant(Orphaned, func(st *proto.StatusResponse) { st.Nodes[1].State.DataComplete = true }),
 		"applications": Variant(Paired, func(st *proto.StatusResponse) {
 			st.Conditions = proto.Conditions(healthtest.Passed("a", "b", "w"))
-			st.Applications = proto.Applications(health.Applications{Watched: true, Rows: []health.Application{
-				{Name: "shop/db", State: health.AppUp, On: []string{"a"}, Needs: []string{"a"}},
-				{Name: "shop/web", State: health.AppNotReady, On: []string{"b"}},
+			st.Applications = proto.Applications(appstatus.Applications{Watched: true, Rows: []appstatus.Application{
+				{Name: "shop/db", State: appstatus.AppUp, On: []string{"a"}, Needs: []string{"a"}},
+				{Name: "shop/web", State: appstatus.AppNotReady, On: []string{"b"}},
 			}})
 		}),
 		"backup": Variant(Paired, func(st *proto.StatusResponse) {
@@ -67,7 +68,7 @@ func TestRenderStatus_Golden(t *testing.T) {
 			st.Mode, st.InSync, st.Armed, st.NotArmed = "solo", []string{"a"}, false, []string{"the witness w is not reachable"}
 			st.Nodes[1].InSync = false
 			w := st.Nodes[2]
-			w.Exclusion = string(health.NotJoined)
+			w.Exclusion = string(healthcode.NotJoined)
 			w.Reachable, w.HeardMs, w.Health = false, -1,
 				"re-enrolled as w-7bd340ab, it has not joined yet. If certificates were renewed since, "+
 					"it must be re-enrolled: on the primary's machine, run shimctl witness replace"
@@ -75,7 +76,7 @@ func TestRenderStatus_Golden(t *testing.T) {
 		"standby-wiped": Variant(Paired, func(st *proto.StatusResponse) {
 			st.Mode, st.InSync, st.Armed, st.NotArmed = "solo", []string{"a"}, false, []string{"the standby b is not reachable"}
 			b := st.Nodes[1]
-			b.Exclusion = string(health.Refused)
+			b.Exclusion = string(healthcode.Refused)
 			b.Reachable, b.HeardMs, b.InSync, b.Health = false, 65_000, false,
 				"b has lost its log; it must be re-enrolled: on the primary's machine, run shimctl node replace b"
 		}),

@@ -18,8 +18,9 @@ import (
 	. "kineshim/cmd/shimctl/internal/clitest"
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/internal/health"
-	"kineshim/internal/health/healthtest"
+	"kineshim/internal/health/healthcode"
 	"kineshim/proto"
+	"kineshim/status/healthtest"
 	"kineshim/testkit/testenv"
 )
 
@@ -54,13 +55,13 @@ func TestStatus_CheckFailsUnlessHealthy(t *testing.T) {
 	with := func(r health.Report) *proto.StatusResponse {
 		return Variant(Paired, func(st *proto.StatusResponse) { st.Conditions = proto.Conditions(r) })
 	}
-	unknown := append(healthtest.Passed("b"), health.Unsure(health.DiskTrouble, "a", ""))
+	unknown := append(healthtest.Passed("b"), health.Unsure(healthcode.DiskTrouble, "a", nil))
 	for name, c := range map[string]struct {
 		st           *proto.StatusResponse
 		plain, check int
 	}{
 		"healthy":           {with(healthtest.Passed("a", "b", "w")), exitcode.OK, exitcode.OK},
-		"applications down": {with(healthtest.Report(*health.PodsWaiting.Check())), exitcode.OK, exitcode.NotArmed},
+		"applications down": {with(healthtest.Report(*healthcode.Lookup(healthcode.PodsWaiting))), exitcode.OK, exitcode.NotArmed},
 		"no result":         {with(unknown), exitcode.OK, exitcode.NotArmed},
 		"unavailable":       {Orphaned(), exitcode.NotServing, exitcode.NotServing},
 	} {

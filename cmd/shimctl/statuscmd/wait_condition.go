@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/proto"
 	"kineshim/status/checks"
 )
@@ -108,11 +109,11 @@ func joinReasons(reasons []string) string {
 func (c *condition) unmet(st *proto.StatusResponse) string {
 	report := checks.Report(st)
 	if c.ignoreRestarts {
-		report = report.WithoutPendingRestarts()
+		report = healthcode.WithoutPendingRestarts(report)
 	}
-	if c.ignoreMaintenance && report.Get(health.MaintenanceOn, st.GetNode()).Fails() {
+	if c.ignoreMaintenance && report.Get(healthcode.MaintenanceOn, st.GetNode()).Fails() {
 		report = report.Where(func(one health.Condition) bool {
-			isExpected := one.Code == health.MaintenanceOn || (one.Code == health.NodeUnschedulable && !one.Fails())
+			isExpected := one.Code == healthcode.MaintenanceOn || (one.Code == healthcode.NodeUnschedulable && !one.Fails())
 			return !isExpected || one.Subject != st.GetNode()
 		})
 	}

@@ -11,10 +11,10 @@ import (
 
 	. "kineshim/cmd/shimctl/internal/clitest"
 	"kineshim/cmd/shimctl/internal/exitcode"
-	"kineshim/internal/health"
-	"kineshim/internal/health/healthtest"
+	"kineshim/internal/health/healthcode"
 	"kineshim/proto"
 	"kineshim/status/checks/checkstest"
+	"kineshim/status/healthtest"
 )
 
 func TestConditionWatch_IgnoresStaleStatus(t *testing.T) {
@@ -100,7 +100,7 @@ func TestWait_ExitCodes(t *testing.T) {
 
 func TestWait_PrintsOpenProblemsUnlessQuiet(t *testing.T) {
 	st := Current()
-	st.Conditions = proto.Conditions(healthtest.Report(*health.NodeUnschedulable.Check()))
+	st.Conditions = proto.Conditions(healthtest.Report(*healthcode.Lookup(healthcode.NodeUnschedulable)))
 	sockets := []string{Serve(t, &FakeNode{OnStatus: Always(st)})}
 	shimctl.Invoke(t, sockets, "", "wait").Expect(t, exitcode.OK, "Automatic failover is armed.",
 		"stderr: warning: "+healthtest.Summary+"\n  do:   "+healthtest.Remedy, "stderr: node_unschedulable (a)")

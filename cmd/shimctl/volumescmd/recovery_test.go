@@ -7,12 +7,13 @@ import (
 
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/proto"
 	"kineshim/testkit/k3stest"
 )
 
 func (s *server) forecast() health.Condition {
-	return health.Report(s.checks.Conditions()).Get(health.VolumeRecoveryUnready, "node1")
+	return health.Report(s.checks.Conditions()).Get(healthcode.VolumeRecoveryUnready, "node1")
 }
 
 // A restore and a move end in the same way as a release, which needs no repository.
@@ -22,15 +23,15 @@ func TestRelease_WithdrawsTheForecast(t *testing.T) {
 	s.workloads.Store(&proto.WorkloadsReport{})
 	s.fillVolume()
 
-	earlier := health.Pass(health.VolumeRecoveryUnready, "")
-	earlier.Recoveries = []health.Recovery{{Application: "shop/notes"}}
+	earlier := health.Pass(healthcode.VolumeRecoveryUnready, "")
+	earlier = earlier.With(healthcode.Recoveries, []healthcode.Recovery{{Application: "shop/notes"}})
 	_, err := s.checks.Submit(t.Context(), &proto.SubmitConditionsRequest{
 		Conditions: proto.Conditions(health.Report{earlier}), ValidMs: time.Hour.Milliseconds(),
 	})
 	k3stest.Must(t, err)
 
 	s.run("", "release shop/data --yes").Expect(t, exitcode.OK)
-	if got := s.forecast(); got.Status != health.OK || len(got.Recoveries) > 0 {
+	if got := s.forecast(); got.Status != health.OK || len(got.Get(healthcode.Recoveries)) > 0 {
 		t.Errorf("forecast = %+v, want one without recoveries", got)
 	}
 	if !s.listed.Load() {

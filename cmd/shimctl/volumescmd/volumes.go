@@ -14,7 +14,7 @@ import (
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/render"
 	"kineshim/internal/bytesize"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/proto"
 	"kineshim/volumes/guard"
 	"kineshim/volumes/local"
@@ -93,7 +93,7 @@ func (s *session) writeLeftovers(leftovers []guard.Leftover) {
 	}
 
 	for _, c := range proto.ReportOf(s.Daemon.Status.GetConditions()) {
-		if c.Code == health.VolumeSetAside && c.Fails() && c.Subject != s.Daemon.Self() {
+		if c.Code == healthcode.VolumeSetAside && c.Fails() && c.Subject != s.Daemon.Self() {
 			fmt.Fprintf(s.Stdout, "\n%s To list them, run on %s: sudo shimctl volumes\n", c.Summary, c.Subject)
 		}
 	}

@@ -7,14 +7,14 @@ import (
 	"strings"
 	"time"
 
-	"kineshim/internal/health"
+	"kineshim/internal/health/appstatus"
 )
 
 // maxNameWidth keeps one long name from widening all rows beyond 80 columns.
 const maxNameWidth = 34
 
 // renderApplications prints a row for each, with its reasons and volumes below it.
-func renderApplications(out io.Writer, all health.Applications, now time.Time) {
+func renderApplications(out io.Writer, all appstatus.Applications, now time.Time) {
 	fmt.Fprintln(out, "Applications:", all.Summary())
 	if len(all.Rows) == 0 {
 		return
@@ -22,7 +22,7 @@ func renderApplications(out io.Writer, all health.Applications, now time.Time) {
 	rows := [][4]string{{"APPLICATION", "STATE", "ON", "IF THAT FAILS"}}
 	for _, a := range all.Rows {
 		state := string(a.State)
-		if a.State == health.AppUp && a.Ready < a.Wanted {
+		if a.State == appstatus.AppUp && a.Ready < a.Wanted {
 			state += fmt.Sprintf(" %d/%d", a.Ready, a.Wanted)
 		}
 		rows = append(rows, [4]string{a.Name, state, cmp.Or(strings.Join(a.On, ","), "-"), cmp.Or(a.IfFails, "-")})

@@ -5,17 +5,17 @@ import (
 	"testing"
 	"time"
 
-	"kineshim/internal/health"
+	"kineshim/internal/health/appstatus"
 	"kineshim/proto"
 )
 
 func TestRenderApplications(t *testing.T) {
 	now, node1 := time.Now(), []string{"node1"}
-	sent := proto.Applications(health.Applications{Watched: true, Rows: []health.Application{
-		{Name: "shop/db", State: health.AppUp, Ready: 1, Wanted: 2, On: node1, IfFails: health.StaysDown,
+	sent := proto.Applications(appstatus.Applications{Watched: true, Rows: []appstatus.Application{
+		{Name: "shop/db", State: appstatus.AppUp, Ready: 1, Wanted: 2, On: node1, IfFails: appstatus.StaysDown,
 			Why:     []string{"pinned: local volume data"},
-			Volumes: []health.Volume{{Name: "data", On: node1, BackupAt: now.Add(-time.Hour)}}},
-		{Name: "shop/till", State: health.AppDown, Volumes: []health.Volume{{Name: "a"}, {Name: "b", BackupUnknown: true}}},
+			Volumes: []appstatus.Volume{{Name: "data", On: node1, BackupAt: now.Add(-time.Hour)}}},
+		{Name: "shop/till", State: appstatus.AppDown, Volumes: []appstatus.Volume{{Name: "a"}, {Name: "b", BackupUnknown: true}}},
 	}})
 	var out strings.Builder
 	renderApplications(&out, proto.ApplicationsOf(sent), now)

@@ -80,6 +80,7 @@ var forAll = []string{
 	"kineshim/internal/netio/connlimit", "kineshim/internal/timers", "kineshim/internal/netio/rawio",
 	"kineshim/internal/netio/accept", "kineshim/internal/health", "kineshim/internal/netio/tickle",
 	"kineshim/internal/bytesize", "kineshim/internal/process/pgenv", "kineshim/internal/cli/abridge",
+	"kineshim/internal/health/healthcode", "kineshim/internal/health/observed",
 }
 
 // These packages may not depend on each other: the witness stays small, and the package that

@@ -10,6 +10,8 @@ import (
 
 	"kineshim/integration/harness/cluster"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
+	"kineshim/status/words"
 )
 
 // recordedAfter is well over the time that an outage must last to enter the journal: 3 s, and up to
@@ -43,7 +45,7 @@ func TestPage_ShowsAndExplainsOutage(t *testing.T) {
 	desk.picture("outage")
 	phone.picture("outage-phone")
 
-	explanation, _ := health.Manual("").Explain(health.MemberUnreachable)
+	explanation, _ := words.Explain(health.Manual(""), healthcode.MemberUnreachable)
 	for _, p := range []*tab{desk, phone} {
 		p.unfold()
 		p.shows(explanation.Meaning, strings.ReplaceAll(explanation.Remedy, "`", ""), explanation.Pages[0])

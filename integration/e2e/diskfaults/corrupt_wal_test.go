@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"kineshim/integration/harness/cluster"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // In these tests, one byte is wrong in WAL that the standby has acknowledged and not replayed. Only an
@@ -95,7 +95,7 @@ func TestCorruptWAL_StandbyWaitsForThePrimary(t *testing.T) {
 	r.advice(b, "bring "+r.Name(a)+" back")
 	r.must(r.Start(r.ctx, a))
 	r.serves(a)
-	r.reports(b, cluster.Failing(health.DataRepaired, r.Name(b)))
+	r.reports(b, cluster.Failing(healthcode.DataRepaired, r.Name(b)))
 	r.endsWithRows("3")
 }
 
@@ -110,7 +110,7 @@ func TestCorruptWAL_SwitchoverFails(t *testing.T) {
 
 	r.asShop(a, "INSERT INTO acknowledged VALUES ('fourth')")
 	r.must(r.ThawNode(b))
-	r.reports(b, cluster.Failing(health.DataRepaired, r.Name(b)))
+	r.reports(b, cluster.Failing(healthcode.DataRepaired, r.Name(b)))
 	r.endsWithRows("4")
 }
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"kineshim/integration/harness/cluster"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // hasSpreadOldRows reports whether a primary's stale page has left duplicate keys on the other node,
@@ -41,7 +41,7 @@ func (r *rig) reportsDuplicateKeys(a, b string) {
 	r.serves(b)
 
 	r.must(overwrite(path, 0, intact[:pageBytes]))
-	r.reports(b, cluster.Failing(health.DataUnverified, b))
+	r.reports(b, cluster.Failing(healthcode.DataUnverified, b))
 	r.names(b, "sold_pkey", "backup", "#a-table-has-duplicate-keys")
 	if why := r.verify(); !strings.Contains(why, "verify "+b) {
 		r.t.Fatalf("verify() = %q; want a failure on %s", why, b)
@@ -61,7 +61,7 @@ func TestRemedy_DuplicateKeysOfAnApplication(t *testing.T) {
 	r.must(r.Start(r.ctx, b))
 	r.armed()
 	primary := r.Primary(r.ctx)
-	r.reports(primary, cluster.Failing(health.DataUnverified, primary))
+	r.reports(primary, cluster.Failing(healthcode.DataUnverified, primary))
 	r.names(primary, "sold_pkey")
 
 	const duplicates = "SELECT ctid FROM sold WHERE id IN (SELECT id FROM sold GROUP BY id HAVING count(*) > 1)"

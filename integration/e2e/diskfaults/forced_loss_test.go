@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"kineshim/integration/harness/cluster"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/postgres/pgexec"
 )
 
@@ -31,7 +31,7 @@ func (r *rig) recoversDoomedKeys(node string) (listed string) {
 	if strings.Contains(listed, "never acknowledged") {
 		r.t.Errorf("acknowledged writes are called harmless: %s", listed)
 	}
-	r.reports(cluster.Other(node), cluster.Failing(health.WritesLost, r.Name(node)))
+	r.reports(cluster.Other(node), cluster.Failing(healthcode.WritesLost, r.Name(node)))
 
 	_, err = r.shimctl(node, "", "lost-writes", "recover")
 	r.must(err)

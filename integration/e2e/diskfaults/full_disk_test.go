@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"kineshim/integration/harness/cluster"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // storedByFullDisk is the damaged.json that a full disk has caused in release 0.7.0.
@@ -52,8 +52,8 @@ func TestFullDisk_IsNoDamage(t *testing.T) {
 			leaveFree(500 << 20)
 			r.serves(standby)
 			r.compare(standby)
-			r.reports(standby, cluster.Passing(health.DataDamaged, standby))
-			r.reports(standby, cluster.Passing(health.DataRepaired, standby))
+			r.reports(standby, cluster.Passing(healthcode.DataDamaged, standby))
+			r.reports(standby, cluster.Passing(healthcode.DataRepaired, standby))
 		})
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"kineshim/integration/harness/cluster"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/postgres"
 	"kineshim/proto"
 )
@@ -76,7 +76,7 @@ func TestPowerCut_CommitInFlightIsNotCalledLost(t *testing.T) {
 	r.serves(b)
 	r.must(r.Start(r.ctx, a))
 	r.armed()
-	r.reports(b, cluster.Failing(health.WritesLost, r.Name(a)))
+	r.reports(b, cluster.Failing(healthcode.WritesLost, r.Name(a)))
 
 	for node, command := range map[string][]string{b: {"status"}, a: {"lost-writes", "list"}} {
 		out, err := r.shimctl(node, "", command...)

@@ -13,7 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"kineshim/integration/harness/cluster"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/proto"
 )
 
@@ -207,7 +207,7 @@ func sparesStandby(t *testing.T, powerCut bool) {
 	r.must(r.KillPostgres(a))
 
 	// The standby saves its lost writes just before it asks for permission to rewind.
-	r.reports(b, cluster.Failing(health.WritesLost, r.Name(b)))
+	r.reports(b, cluster.Failing(healthcode.WritesLost, r.Name(b)))
 	if powerCut {
 		r.cutPower(a, b)
 		if r.NoDamageFound() != nil {

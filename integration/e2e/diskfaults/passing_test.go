@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"kineshim/integration/harness/cluster"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/proto"
 	"kineshim/testkit/wait"
 )
@@ -55,5 +55,5 @@ func (c *trial) recoversAlone() {
 	if !c.withdrawn {
 		c.t.Fatalf("the finding is gone without a record: %s", c.found)
 	}
-	c.reports(c.victim, cluster.Failing(health.DataRepaired, c.victim))
+	c.reports(c.victim, cluster.Failing(healthcode.DataRepaired, c.victim))
 }

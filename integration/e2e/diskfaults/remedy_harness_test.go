@@ -11,6 +11,7 @@ import (
 
 	"kineshim/integration/harness/cluster"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/proto"
 	"kineshim/status/checks"
 )
@@ -82,7 +83,7 @@ func (r *rig) findsDamage(nodes ...string) {
 // endsHealthy waits for that without another command, and then has both copies scrubbed.
 func (r *rig) endsHealthy() {
 	r.t.Helper()
-	notAboutTmpfs := func(c health.Condition) bool { return c.Code != health.VoterVolatile }
+	notAboutTmpfs := func(c health.Condition) bool { return c.Code != healthcode.VoterVolatile }
 	for _, node := range cluster.DataNodes {
 		r.untilStatus(node, "the cluster is healthy", func(s *proto.StatusResponse) bool {
 			return checks.Report(s).Where(notAboutTmpfs).Healthy()

@@ -12,7 +12,7 @@ import (
 
 	"kineshim/integration/harness/audit"
 	"kineshim/integration/harness/cluster"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // stopAsOnlyCopy stops both nodes, the primary last.
@@ -46,7 +46,7 @@ func TestRemedy_PassingFaultOfTheOnlyCopy(t *testing.T) {
 		r.flipByte(a, file)
 		r.must(r.Start(r.ctx, a))
 		s := r.untilStatus(a, a+" finds the damage", isDamaged)
-		if first := cluster.Condition(s, health.DataDamaged, r.Name(a)).Remedy[0]; !strings.Contains(first, "verify") {
+		if first := cluster.Condition(s, healthcode.DataDamaged, r.Name(a)).Remedy[0]; !strings.Contains(first, "verify") {
 			t.Errorf("the first remedy is %q", first)
 		}
 		if out := r.runVerify(a); !isDamaged(r.status(a)) {
@@ -60,7 +60,7 @@ func TestRemedy_PassingFaultOfTheOnlyCopy(t *testing.T) {
 			r.runVerify(a)
 		}
 		r.serves(a)
-		r.reports(a, cluster.Failing(health.DataRepaired, r.Name(a)))
+		r.reports(a, cluster.Failing(healthcode.DataRepaired, r.Name(a)))
 		r.must(r.Stop(r.ctx, a))
 	}
 	r.must(r.StartAll(r.ctx))

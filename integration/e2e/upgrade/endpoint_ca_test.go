@@ -15,7 +15,7 @@ import (
 
 	"kineshim/integration/harness/audit"
 	"kineshim/integration/harness/cluster"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/pki"
 	"kineshim/internal/pki/clientcerts"
 	"kineshim/raftwitness/member"
@@ -113,9 +113,9 @@ func (r *k3sRig) await(t *testing.T, cas int, needRestart ...string) {
 			return ""
 		}))
 
-		check := cluster.Passing(health.RestartNeeded, node)
+		check := cluster.Passing(healthcode.RestartNeeded, node)
 		if slices.Contains(needRestart, node) {
-			check = cluster.Failing(health.RestartNeeded, node)
+			check = cluster.Failing(healthcode.RestartNeeded, node)
 		}
 		must(t, r.WaitStatus(ctx, node, "the need for a restart is right", check))
 	}

@@ -10,7 +10,7 @@ import (
 
 	"kineshim/integration/harness/cluster"
 	"kineshim/integration/harness/clusterload"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/testkit/testenv"
 )
 
@@ -45,7 +45,7 @@ func TestMemoryLimit_UpgradeGrantsOneTenthOnce(t *testing.T) {
 	r.change(t, small, r.now)
 	for _, node := range []string{large, small} {
 		serveOn(node)
-		must(t, r.WaitStatus(ctx, node, "it warns", cluster.Failing(health.KeysNearLimit, "")))
+		must(t, r.WaitStatus(ctx, node, "it warns", cluster.Failing(healthcode.KeysNearLimit, "")))
 		must(t, keys.Add(ctx, r.clients[node], 300))
 	}
 

@@ -10,6 +10,7 @@ import (
 	"kineshim/integration/harness/cluster"
 	"kineshim/internal/config"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/proto"
 )
 
@@ -106,7 +107,7 @@ func (r *rig) waitFor(t *testing.T, via string, check cluster.Check) {
 func (r *rig) requireRefusal(t *testing.T, older string) {
 	t.Helper()
 	newer := cluster.Other(older)
-	r.waitFor(t, newer, cluster.Failing(health.MemberOutdated, r.Name(older)))
+	r.waitFor(t, newer, cluster.Failing(healthcode.MemberOutdated, r.Name(older)))
 
 	for _, c := range []struct {
 		node, command string
@@ -147,7 +148,7 @@ func (r *rig) followRemedy(t *testing.T, older string) {
 	must(t, r.Start(t.Context(), older))
 
 	r.waitArmed(t)
-	r.waitFor(t, cluster.Other(older), cluster.Passing(health.MemberOutdated, r.Name(older)))
+	r.waitFor(t, cluster.Other(older), cluster.Passing(healthcode.MemberOutdated, r.Name(older)))
 	must(t, r.Verify(t.Context()))
 }
 

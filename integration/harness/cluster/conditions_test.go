@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/proto"
 )
 
@@ -13,7 +14,7 @@ func TestCheck_PassesOnlyForWhatIsReported(t *testing.T) {
 		NotArmed: []string{"no space"},
 		Nodes:    []*proto.NodeStatus{{Name: B, Health: "nearly full", State: &proto.NodeState{TakeoverProblems: problems}}},
 		Conditions: proto.Conditions(health.Report{
-			health.Pass(health.DiskTrouble, A), health.Fail(health.DiskTrouble, B, "Nearly full."),
+			health.Pass(healthcode.DiskTrouble, A), health.Fail(healthcode.DiskTrouble, B, nil).Say("Nearly full."),
 		}),
 	}
 
@@ -21,10 +22,10 @@ func TestCheck_PassesOnlyForWhatIsReported(t *testing.T) {
 		check  Check
 		passes bool
 	}{
-		"failing":                {Failing(health.DiskTrouble, B), true},
-		"another subject fails":  {Failing(health.DiskTrouble, A), false},
-		"passing":                {Passing(health.DiskTrouble, A), true},
-		"unknown is not passing": {Passing(health.DiskTrouble, Witness), false},
+		"failing":                {Failing(healthcode.DiskTrouble, B), true},
+		"another subject fails":  {Failing(healthcode.DiskTrouble, A), false},
+		"passing":                {Passing(healthcode.DiskTrouble, A), true},
+		"unknown is not passing": {Passing(healthcode.DiskTrouble, Witness), false},
 		"stated need":            {TakeoverLacks(B, "space"), true},
 		"unstated need":          {TakeoverLacks(B, "vip"), false},
 		"all phrases":            {HealthSays(B, "nearly", "full"), true},

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/status/alarm"
 )
 
@@ -105,7 +106,7 @@ func (s Sample) contradictions() map[string]string {
 	all, explained := map[string]string{}, false
 	for a, r := range s.Reports {
 		explained = explained || slices.ContainsFunc(r.Problems(), func(c health.Condition) bool {
-			return c.Code != health.VoterVolatile // as in every cluster on tmpfs
+			return c.Code != healthcode.VoterVolatile // as in every cluster on tmpfs
 		})
 		for b, other := range s.Reports {
 			if a < b && hears(r, b) && hears(other, a) && r.Worst() != other.Worst() {
@@ -121,6 +122,6 @@ func (s Sample) contradictions() map[string]string {
 
 // hears reports whether a report includes the member's own, and doesn't call it unreachable.
 func hears(r health.Report, member string) bool {
-	return !r.Get(health.MemberUnreachable, member).Fails() &&
+	return !r.Get(healthcode.MemberUnreachable, member).Fails() &&
 		slices.ContainsFunc(r, func(c health.Condition) bool { return c.Observer == member })
 }

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"kineshim/internal/config"
-	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/process/lifecycle"
 	"kineshim/internal/timers"
 )
@@ -113,7 +113,7 @@ func (r *Reloader[T]) UnavailablePorts(sections ...string) (all []string) {
 }
 
 func restartNeeded(keys []string) string {
-	return health.PhraseRestartToApply + strings.Join(keys, ", ")
+	return healthcode.PhraseRestartToApply + strings.Join(keys, ", ")
 }
 
 // Add registers a part. Parts are applied in the order in which they were added.

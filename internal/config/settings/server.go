@@ -14,6 +14,7 @@ import (
 	"kineshim/internal/cli/abridge"
 	"kineshim/internal/cli/termsafe"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/record"
 	"kineshim/internal/timers"
 )
@@ -195,13 +196,13 @@ func (s *Server) Conditions() []health.Condition {
 	var others []health.Condition
 	for _, m := range s.Network.OtherVoters() {
 		if p := s.peer(m); !p.at.IsZero() && p.err == nil {
-			others = append(others, health.Settings(m.Name, prefixed(m.Name, s.problems(m, p))))
+			others = append(others, healthcode.Settings(m.Name, prefixed(m.Name, s.problems(m, p))))
 			if m.Role == record.Data {
 				own = append(own, lacking(s.provided(), p.reply.Provided, m.Name)...)
 			}
 		}
 	}
-	return append([]health.Condition{health.Settings(s.Name, prefixed(s.Name, own))}, others...)
+	return append([]health.Condition{healthcode.Settings(s.Name, prefixed(s.Name, own))}, others...)
 }
 
 // problems returns how a member that has answered differs from this node, and its warnings.

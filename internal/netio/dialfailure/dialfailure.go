@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/netio/mdns"
 	"kineshim/internal/pki"
 )
@@ -155,5 +156,5 @@ func (f Failure) Explain(c health.Condition, from string, m Member) health.Condi
 	case NoRoute:
 		c.Remedy = []string{fmt.Sprintf("check the cable and the router of %s. On %[1]s: ip route", from)}
 	}
-	return c.Do(health.NarrowDown)
+	return c.Do(healthcode.NarrowDown)
 }

@@ -9,13 +9,14 @@ import (
 	"kineshim/internal/health"
 	pb "kineshim/proto"
 	"kineshim/status/checks"
+	"kineshim/status/collector"
 )
 
 // Report returns what the datastore's checks find in a status. All other checks are unsupported, so they
 // don't make the cluster unhealthy.
 func Report(st *pb.StatusResponse) health.Report {
 	now := time.Now()
-	collector := health.Collector{Self: st.GetNode()}
+	collector := collector.Collector{Self: st.GetNode()}
 	r := collector.Collect(now, checks.Datastore(st, now), checks.Members(st))
 
 	for i := range r {

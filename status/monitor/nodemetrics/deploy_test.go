@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/status/monitor"
 
 	"go.yaml.in/yaml/v4"
@@ -157,7 +158,7 @@ func readRules(t *testing.T) (file ruleFile) {
 }
 
 // severitiesOf returns those of the rules that select a failing condition.
-func severitiesOf(file ruleFile, check health.Check) (all []string) {
+func severitiesOf(file ruleFile, check healthcode.Check) (all []string) {
 	labels := map[string]string{"code": string(check.Code), "impact": string(check.Impact)}
 	form := regexp.MustCompile(`^kineshim_condition\{(.*)\} == 1$`)
 	for _, g := range file.Groups {
@@ -177,7 +178,7 @@ func severitiesOf(file ruleFile, check health.Check) (all []string) {
 
 func TestAlerts_EveryConditionHasOneRuleOfItsSeverity(t *testing.T) {
 	file := readRules(t)
-	for _, check := range health.Checks {
+	for _, check := range healthcode.Checks {
 		want := "warning"
 		switch {
 		case check.Impact.IsOutage():

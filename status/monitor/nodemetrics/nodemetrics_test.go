@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/status/monitor"
 )
 
@@ -27,7 +28,7 @@ var update = flag.Bool("update", false, "write docs/reference/metrics.md")
 func full() Sample {
 	return Sample{
 		Node: "a", Version: "v1", Role: "primary", GateOpen: true, EndpointReady: true, Epoch: 3,
-		Primary: "a", Paired: true, Armed: true, Synchronous: true, Report: health.Report{health.Disk("a", true)},
+		Primary: "a", Paired: true, Armed: true, Synchronous: true, Report: health.Report{healthcode.Disk("a", true)},
 		RaftLeader: true, RaftHasLeader: true, RaftTerm: 7, Lease: 400 * time.Millisecond,
 		PeerHeard: 50 * time.Millisecond, WitnessHeard: 20 * time.Millisecond,
 		Replication:     &Replication{LagBytes: 4096, LagSeconds: 0.25, Streaming: true},

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"kineshim/internal/rootjob"
+	"kineshim/status/words"
 )
 
 // standingByError is the response of a daemon that waits for its members to join, or that shimctl shutdown
@@ -25,6 +26,7 @@ func isStopped(ctx context.Context, dialErr error) bool {
 // Daemon returns the connection to a node in the form that root's jobs take.
 func (c *Client) Daemon(n *Node) *rootjob.Daemon {
 	return &rootjob.Daemon{
+		Say:  words.Say,
 		Conn: n.Conn, Socket: n.Address, Status: n.Status,
 		Timeout: c.Timeout, Explain: ExplainCallError, Dial: c.dialDaemon,
 	}

@@ -13,6 +13,7 @@ import (
 
 	"kineshim/internal/cli/textinput"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // suggestion is a command line, and what it is for.
@@ -44,7 +45,7 @@ func suggest(parent *cobra.Command, words []string) []suggestion {
 	if word == "help" {
 		return []suggestion{{parent.CommandPath() + " --help", "describe these commands"}}
 	}
-	if check := health.Code(word).Check(); check.Code != "" {
+	if check := healthcode.Lookup(health.Code(word)); check.Code != "" {
 		return []suggestion{{parent.Root().Name() + " explain " + word, "explain this code"}}
 	}
 

@@ -11,6 +11,8 @@ import (
 
 	"google.golang.org/protobuf/encoding/protojson"
 	protolib "google.golang.org/protobuf/proto"
+
+	"kineshim/proto"
 )
 
 // Millis formats a duration in milliseconds, for example "420 ms", "12.3 s", "3 min 5 s", "2 h
@@ -45,6 +47,10 @@ func OrDash(s string) string {
 // JSON returns the message as protojson with every field, in a stable layout. protojson's own
 // layout varies on purpose.
 func JSON(m protolib.Message) (string, error) {
+	if status, ok := m.(*proto.StatusResponse); ok {
+		m = status.ForPrinting()
+	}
+
 	b, err := protojson.MarshalOptions{EmitUnpopulated: true}.Marshal(m)
 	if err != nil {
 		return "", fmt.Errorf("encode: %w", err)

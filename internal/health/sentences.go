@@ -1,0 +1,77 @@
+package health
+
+import (
+	"fmt"
+	"strings"
+	"time"
+)
+
+// Say sets the summary.
+func (c Condition) Say(format string, args ...any) Condition {
+	c.Summary = fmt.Sprintf(format, args...)
+	return c
+}
+
+// Because adds details, except for empty ones.
+func (c Condition) Because(details ...string) Condition {
+	c.Details = Union(c.Details, details)
+	return c
+}
+
+// PassIfEmpty turns a failure for which no details were found into a pass.
+func (c Condition) PassIfEmpty() Condition {
+	if len(c.Details) == 0 {
+		return Pass(c.Code, c.Subject)
+	}
+	return c
+}
+
+// Do adds steps for an operator.
+func (c Condition) Do(steps ...string) Condition {
+	c.Remedy = Union(c.Remedy, steps)
+	return c
+}
+
+// OrElse adds steps that matter only if the earlier ones don't help. A short status leaves them out, so a
+// destructive step and its precondition must either both be fallbacks, or neither.
+func (c Condition) OrElse(steps ...string) Condition {
+	c.Fallbacks = Union(c.Fallbacks, steps)
+	return c.Do(steps...)
+}
+
+// Wait advises waiting. If that takes too long, ifStuck replaces the advice. Work whose progress keeps
+// changing gets more time.
+func (c Condition) Wait(advice, ifStuck, progress string) Condition {
+	c.Remedy, c.Fallbacks = []string{advice}, nil
+	c.Waiting = true
+	c.Escalation.IfStuck, c.Escalation.Progress = ifStuck, progress
+	return c
+}
+
+// IfLasting adds a fallback that would be a false alarm during a restart. It appears once the check has
+// returned it for that long without a break.
+func (c Condition) IfLasting(after time.Duration, step string) Condition {
+	c.Escalation.LateAfter, c.Escalation.LateStep = after, step
+	return c
+}
+
+// Union returns the distinct lines that aren't empty, in order.
+func Union(lists ...[]string) (all []string) {
+	seen := map[string]bool{"": true}
+	for _, list := range lists {
+		for _, line := range list {
+			if !seen[line] {
+				seen[line], all = true, append(all, line)
+			}
+		}
+	}
+	return all
+}
+
+const CausePrefix = " Cause: "
+
+// Effect returns the summary without the root cause that a collector has appended.
+func (c Condition) Effect() string {
+	effect, _, _ := strings.Cut(c.Summary, CausePrefix)
+	return effect
+}

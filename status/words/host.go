@@ -1,0 +1,8 @@
+package words
+
+var hostWords = table{
+	entries:   hostEntries,
+	sentences: []sentence{},
+}
+
+var hostEntries = entries{}
