@@ -5,11 +5,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/postgres/postmaster"
 )
 
@@ -54,10 +54,6 @@ func (p *Packages) RestartCondition() health.Condition {
 	}
 
 	reasons := p.Postgres.Conf.RestartReasons()
-	if len(replaced.names) > 0 {
-		reasons = append(reasons, "load the updated "+strings.Join(replaced.names, ", ")+
-			"; until then, it lacks their fixes, and extensions may fail")
-	}
 
 	// Root without CAP_SYS_PTRACE, as in a container, can never search. An alarm for one of the other
 	// reasons must still end there.
@@ -65,9 +61,12 @@ func (p *Packages) RestartCondition() health.Condition {
 
 	switch {
 	case replaced.uninstalled != "": // PackageMissing has the remedy
-		return health.Unsure(healthcode.RestartNeeded, p.Node, nil).Say("PostgreSQL is no longer installed.")
-	case len(reasons) > 0, replaced.err == nil, cannotSearch:
-		return healthcode.Restart(p.Node, reasons)
+		return health.Unsure(healthcode.RestartNeeded, p.Node, observed.PostgresUninstalled{Program: replaced.uninstalled})
+	case len(reasons) > 0 || len(replaced.names) > 0:
+		return health.Fail(healthcode.RestartNeeded, p.Node,
+			observed.PostgresRestart{Reasons: reasons, ReplacedFiles: replaced.names})
+	case replaced.err == nil || cannotSearch:
+		return health.Pass(healthcode.RestartNeeded, p.Node)
 	}
-	return health.Unsure(healthcode.RestartNeeded, p.Node, nil).Say("%s", "The search for replaced files failed: "+replaced.err.Error())
+	return health.Unsure(healthcode.RestartNeeded, p.Node, observed.FailedSearch{Err: replaced.err.Error()})
 }

@@ -33,7 +33,7 @@ func TestServer_WorkRestartsWhatNeedsIt(t *testing.T) {
 	} {
 		s := newServer(t, new(journals))
 		s.Status.Version = version.Version
-		s.Status.Conditions = proto.Conditions(health.Report{healthcode.Restart(s.Status.GetNode(), []string{"load it"})})
+		s.Status.Conditions = proto.Conditions(health.Report{health.Fail(healthcode.RestartNeeded, s.Status.GetNode(), nil)})
 		k3stest.WriteFiles(t, s.Root, map[string]string{
 			config.DefaultNodeFile: "node: a\ndata_dir: /data\n" + config.RefusePlainText,
 		})

@@ -8,10 +8,10 @@ import (
 
 	"kineshim/databases/applications"
 	"kineshim/internal/health"
-	"kineshim/internal/health/healthcode"
 	"kineshim/internal/process/optional"
 	"kineshim/k3s/k3sdata"
 	pb "kineshim/proto"
+	"kineshim/status/collector"
 	"kineshim/status/firewall"
 	"kineshim/status/hostreport"
 	"kineshim/vip/apibalancer"
@@ -40,7 +40,8 @@ func (n *node) takeoverConditions() []health.Condition {
 	packages := health.Report(optional.Get(n.parts.PackageCheck, n.packageConditions))
 
 	return slices.Concat(n.hostReport.Conditions(), []health.Condition{api, n.listenCondition()},
-		optional.Get(n.parts.FirewallCheck, n.firewall.Conditions), healthcode.WithRestart(packages, n.renewer.Endpoint.Condition()))
+		optional.Get(n.parts.FirewallCheck, n.firewall.Conditions),
+		collector.WithRestart(packages, n.renewer.Endpoint.Condition()))
 }
 
 func (n *node) packageConditions() []health.Condition {
