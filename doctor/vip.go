@@ -13,7 +13,6 @@ import (
 	"kineshim/doctor/finding"
 	"kineshim/doctor/kubecheck"
 	"kineshim/internal/config"
-	"kineshim/internal/health/healthcode"
 	"kineshim/internal/netio/hostcache"
 	"kineshim/proto"
 	"kineshim/vip"
@@ -64,10 +63,10 @@ func (n *node) checkVIP(ctx context.Context, f *finding.Group, host vip.Host, v 
 	s, err := vip.Inspect(ctx, host, wanted, n.memberAddresses()...)
 	addr := p.Addr().String()
 	// Only the daemon knows which interface had the subnet before it lost its carrier.
-	link, isUnplugged := strings.CutSuffix(n.ownVIP(addr).GetProblem(), healthcode.PhraseNoCarrier)
+	link := n.ownVIP(addr).GetUnpluggedLink()
 
 	switch {
-	case errors.Is(err, vip.ErrNoInterface) && isUnplugged:
+	case errors.Is(err, vip.ErrNoInterface) && link != "":
 		failNoCarrier(f, addr, link)
 	case errors.Is(err, vip.ErrNoInterface):
 		f.Fail("set vips.interface, or fix the address; to list this machine's addresses: ip -brief address", "%v", err)

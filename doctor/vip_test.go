@@ -88,7 +88,7 @@ func TestVIPs_MustBeFreeAndHaveInterface(t *testing.T) {
 			want: []string{"FAIL eth0, which has no carrier // ip link show eth0", may}},
 		"no subnet without the carrier": {vip: "vips: [{address: 10.9.9.9}]", spoil: func(n *node) {
 			n.status = runningStatus()
-			n.status.Nodes[0].State.Vips = []*proto.VipState{{Address: "10.9.9.9", Problem: "eth1 has no carrier"}}
+			n.status.Nodes[0].State.Vips = []*proto.VipState{{Address: "10.9.9.9", UnpluggedLink: "eth1"}}
 		}, want: []string{"FAIL eth1, which has no carrier // ip link show eth1", may}},
 		"not root": {host: fakeHost{able: vip.ErrNotPermitted},
 			want: []string{"warn can't check whether another host has it // sudo shimctl doctor", may}},

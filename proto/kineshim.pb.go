@@ -1065,21 +1065,22 @@ func (x *VipConnection) GetClientPort() uint32 {
 
 // VipState is the state of a virtual address on one node.
 type VipState struct {
-	state       protoimpl.MessageState `protogen:"open.v1"`
-	Address     string                 `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`                              // without the prefix length
-	Interface   string                 `protobuf:"bytes,2,opt,name=interface,proto3" json:"interface,omitempty"`                          // the interface for it on this node; "": not known
-	Mac         string                 `protobuf:"bytes,3,opt,name=mac,proto3" json:"mac,omitempty"`                                      // the interface's MAC address
-	Held        bool                   `protobuf:"varint,4,opt,name=held,proto3" json:"held,omitempty"`                                   // this node has the address
-	HookOnly    bool                   `protobuf:"varint,5,opt,name=hook_only,json=hookOnly,proto3" json:"hook_only,omitempty"`           // only the hook moves the address
-	Problem     string                 `protobuf:"bytes,6,opt,name=problem,proto3" json:"problem,omitempty"`                              // a problem, and what to do; "": none
-	ForeignMac  string                 `protobuf:"bytes,7,opt,name=foreign_mac,json=foreignMac,proto3" json:"foreign_mac,omitempty"`      // of another host that claims the address
-	Hook        string                 `protobuf:"bytes,8,opt,name=hook,proto3" json:"hook,omitempty"`                                    // the result of the hook's last run; "": none
-	HookFailing bool                   `protobuf:"varint,12,opt,name=hook_failing,json=hookFailing,proto3" json:"hook_failing,omitempty"` // the hook's last run failed
-	Unusable    bool                   `protobuf:"varint,14,opt,name=unusable,proto3" json:"unusable,omitempty"`                          // clients couldn't reach the address on this node; problem has the cause
-	HookMoved   bool                   `protobuf:"varint,13,opt,name=hook_moved,json=hookMoved,proto3" json:"hook_moved,omitempty"`       // the hook has moved the address to this node
-	Draining    bool                   `protobuf:"varint,15,opt,name=draining,proto3" json:"draining,omitempty"`                          // this node has lost the role, and still answers requests that have waited
-	Macs        []string               `protobuf:"bytes,16,rep,name=macs,proto3" json:"macs,omitempty"`                                   // of all interfaces that may answer for the address
-	Unanswered  bool                   `protobuf:"varint,17,opt,name=unanswered,proto3" json:"unanswered,omitempty"`                      // problem is that the other node holds the address, and doesn't answer for it
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Address       string                 `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`                                   // without the prefix length
+	Interface     string                 `protobuf:"bytes,2,opt,name=interface,proto3" json:"interface,omitempty"`                               // the interface for it on this node; "": not known
+	Mac           string                 `protobuf:"bytes,3,opt,name=mac,proto3" json:"mac,omitempty"`                                           // the interface's MAC address
+	Held          bool                   `protobuf:"varint,4,opt,name=held,proto3" json:"held,omitempty"`                                        // this node has the address
+	HookOnly      bool                   `protobuf:"varint,5,opt,name=hook_only,json=hookOnly,proto3" json:"hook_only,omitempty"`                // only the hook moves the address
+	Problem       string                 `protobuf:"bytes,6,opt,name=problem,proto3" json:"problem,omitempty"`                                   // a problem, and what to do; "": none
+	ForeignMac    string                 `protobuf:"bytes,7,opt,name=foreign_mac,json=foreignMac,proto3" json:"foreign_mac,omitempty"`           // of another host that claims the address
+	Hook          string                 `protobuf:"bytes,8,opt,name=hook,proto3" json:"hook,omitempty"`                                         // the result of the hook's last run; "": none
+	HookFailing   bool                   `protobuf:"varint,12,opt,name=hook_failing,json=hookFailing,proto3" json:"hook_failing,omitempty"`      // the hook's last run failed
+	Unusable      bool                   `protobuf:"varint,14,opt,name=unusable,proto3" json:"unusable,omitempty"`                               // clients couldn't reach the address on this node; problem has the cause
+	HookMoved     bool                   `protobuf:"varint,13,opt,name=hook_moved,json=hookMoved,proto3" json:"hook_moved,omitempty"`            // the hook has moved the address to this node
+	Draining      bool                   `protobuf:"varint,15,opt,name=draining,proto3" json:"draining,omitempty"`                               // this node has lost the role, and still answers requests that have waited
+	Macs          []string               `protobuf:"bytes,16,rep,name=macs,proto3" json:"macs,omitempty"`                                        // of all interfaces that may answer for the address
+	Unanswered    bool                   `protobuf:"varint,17,opt,name=unanswered,proto3" json:"unanswered,omitempty"`                           // problem is that the other node holds the address, and doesn't answer for it
+	UnpluggedLink string                 `protobuf:"bytes,18,opt,name=unplugged_link,json=unpluggedLink,proto3" json:"unplugged_link,omitempty"` // problem is that this interface has no carrier; "": it isn't
 	// Since the process started.
 	Conflicts     uint64 `protobuf:"varint,9,opt,name=conflicts,proto3" json:"conflicts,omitempty"`
 	Takeovers     uint64 `protobuf:"varint,10,opt,name=takeovers,proto3" json:"takeovers,omitempty"`
@@ -1214,6 +1215,13 @@ func (x *VipState) GetUnanswered() bool {
 		return x.Unanswered
 	}
 	return false
+}
+
+func (x *VipState) GetUnpluggedLink() string {
+	if x != nil {
+		return x.UnpluggedLink
+	}
+	return ""
 }
 
 func (x *VipState) GetConflicts() uint64 {
@@ -5602,7 +5610,7 @@ const file_kineshim_proto_rawDesc = "" +
 	"\x04port\x18\x02 \x01(\rR\x04port\x12\x16\n" +
 	"\x06client\x18\x03 \x01(\fR\x06client\x12\x1f\n" +
 	"\vclient_port\x18\x04 \x01(\rR\n" +
-	"clientPort\"\xe3\x03\n" +
+	"clientPort\"\x8a\x04\n" +
 	"\bVipState\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x1c\n" +
 	"\tinterface\x18\x02 \x01(\tR\tinterface\x12\x10\n" +
@@ -5621,7 +5629,8 @@ const file_kineshim_proto_rawDesc = "" +
 	"\x04macs\x18\x10 \x03(\tR\x04macs\x12\x1e\n" +
 	"\n" +
 	"unanswered\x18\x11 \x01(\bR\n" +
-	"unanswered\x12\x1c\n" +
+	"unanswered\x12%\n" +
+	"\x0eunplugged_link\x18\x12 \x01(\tR\runpluggedLink\x12\x1c\n" +
 	"\tconflicts\x18\t \x01(\x04R\tconflicts\x12\x1c\n" +
 	"\ttakeovers\x18\n" +
 	" \x01(\x04R\ttakeovers\x12#\n" +

@@ -43,13 +43,19 @@ func (a Action) command() string { return restartCommand + wordings[a].flag }
 func (a Action) cures(c health.Condition) bool {
 	switch c.Code {
 	case healthcode.SettingsUnapplied:
-		needsMore := func(warning string) bool {
-			return !strings.Contains(warning, healthcode.PhraseRestartToApply) &&
-				!strings.Contains(warning, healthcode.PhraseNotPreloaded)
+		if need := c.Get(healthcode.Needs); need != "" {
+			return need == healthcode.NeedsRestart
 		}
-		return !slices.ContainsFunc(c.Lines(), needsMore)
+		return !slices.ContainsFunc(c.Lines(), outlastsRestartOn070)
 	case healthcode.K3sCertificateExpired:
 		return a == K3s // a reboot needs a server that can take the pods
 	}
 	return false
+}
+
+// outlastsRestartOn070 reads a warning of 0.7.0, which doesn't set healthcode.Needs. Otherwise a setting
+// that waits for a restart would block the restart that completes the upgrade.
+func outlastsRestartOn070(warning string) bool {
+	return !strings.Contains(warning, "the service must be restarted to apply ") &&
+		!strings.Contains(warning, "isn't preloaded yet")
 }

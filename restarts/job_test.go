@@ -78,7 +78,13 @@ func TestJob_StopsBeforeAnyAction(t *testing.T) {
 }
 
 func TestJob_IgnoresOnlyWhatItCures(t *testing.T) {
-	pending := healthcode.PhraseRestartToApply + "listen"
+	const pending = "the service must be restarted to apply listen"
+	needs := func(member string, need healthcode.Need) health.Condition {
+		return health.Fail(healthcode.SettingsUnapplied, member, nil).With(healthcode.Needs, need)
+	}
+	from070 := func(warnings ...string) health.Condition {
+		return health.Fail(healthcode.SettingsUnapplied, "node2", nil).Because(warnings...)
+	}
 	expired := health.Fail(healthcode.K3sCertificateExpired, "node2", nil).Say("expired")
 
 	for _, c := range []struct {
@@ -88,11 +94,13 @@ func TestJob_IgnoresOnlyWhatItCures(t *testing.T) {
 	}{
 		// These outlast node2's restart, so node1 is spared.
 		{K3s, expired, "node2 k3s"},
-		{Kineshim, healthcode.Settings("node2", []string{pending, healthcode.PhraseNotPreloaded}), "node2 kineshim"},
+		{Kineshim, needs("node2", healthcode.NeedsRestart), "node2 kineshim"},
+		{Kineshim, from070(pending, "the extension x isn't preloaded yet"), "node2 kineshim"},
 
 		{Kineshim, expired, ""},
-		{Kineshim, healthcode.Settings("witness", []string{pending}), ""},
-		{Kineshim, healthcode.Settings("node2", []string{pending, "the file is invalid"}), ""},
+		{Kineshim, needs("witness", healthcode.NeedsRestart), ""},
+		{Kineshim, needs("node2", healthcode.NeedsOperator).Because(pending), ""},
+		{Kineshim, from070(pending, "the file is invalid"), ""},
 		{Kineshim, health.Unsure(healthcode.RestartNeeded, "node2", nil).Say("PostgreSQL is no longer installed."), ""},
 	} {
 		simulate(t, func(w *world) {

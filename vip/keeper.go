@@ -174,9 +174,9 @@ func (k *keeper) idle(now time.Time) {
 	case k.foreign != "":
 		k.report(k.conflict())
 	case !k.up:
-		k.report(noCarrier(k.place.Interface))
+		k.reportError(noCarrier(k.place.Interface))
 	case k.silence.lasts():
-		k.publish(k.unanswered(), true)
+		k.publish(k.unanswered(), true, "")
 	default:
 		k.report(k.hook.missing(now))
 	}
@@ -214,7 +214,7 @@ func (k *keeper) ready(now time.Time) bool {
 
 		inNoSubnet := errors.Is(err, ErrNoInterface) && k.vip.Interface == ""
 		if link := unplugged(all, k.lastInterface); inNoSubnet && link != "" {
-			err = errors.New(noCarrier(link))
+			err = noCarrier(link)
 		}
 		return k.fail(now, err)
 	}

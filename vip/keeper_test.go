@@ -324,7 +324,7 @@ func TestKeeper_AnnouncesWhenLinkReturns(t *testing.T) {
 		r.after(10 * time.Second)
 		r.host.links(Link{Index: 2, Up: false})
 		r.after(time.Second)
-		if s := r.Status()[0]; !strings.Contains(s.Problem, "no carrier") {
+		if s := r.Status()[0]; s.UnpluggedLink != "eth0" || s.Problem != "eth0 has no carrier" {
 			t.Errorf("%+v", s)
 		}
 		r.host.log()

@@ -138,6 +138,8 @@ type Status struct {
 	Unusable bool
 	// Unanswered: Problem is that the other data node holds the address, but doesn't answer for it.
 	Unanswered bool
+	// UnpluggedLink is the interface's name if Problem is that it has no carrier.
+	UnpluggedLink string
 	// ForeignMAC is the hardware address of a host that claims the address and is neither data
 	// node; "": none does.
 	ForeignMAC string

@@ -238,6 +238,9 @@ func (s *Server) provisionDatabases(ctx context.Context) error {
 	return nil
 }
 
+// ErrProvision is part of each error of Provisioned.
+var ErrProvision = errors.New("create the applications' databases")
+
 // Provisioned reports whether this node has tried to create the databases, or doesn't create them, and what has
 // failed. s may be nil.
 func (s *Server) Provisioned() (done bool, err error) {
@@ -246,7 +249,7 @@ func (s *Server) Provisioned() (done bool, err error) {
 	}
 	outcome := s.wanted.Load().outcome.Load()
 	if outcome != nil && *outcome != nil {
-		return true, fmt.Errorf("create the applications' databases: %w", *outcome)
+		return true, fmt.Errorf("%w: %w", ErrProvision, *outcome)
 	}
 	return outcome != nil, nil
 }

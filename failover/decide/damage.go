@@ -12,9 +12,6 @@ import (
 //   - A node that has taken over, and then can't serve, lets the other one take over again (mustDisown).
 //   - Keys that are known to be wrong are served only if an operator accepts the loss (keysWrong).
 
-// whyKeysWrong is stored in the record; see WhyDatabase.
-const whyKeysWrong = WhyDatabase + "damaged"
-
 // RuleDisown names the rule that gives up an epoch. Once it has fired, the node must not serve in that
 // epoch, whatever becomes of the proposal.
 const RuleDisown = "disown"

@@ -20,7 +20,7 @@ func gateClosedBecause(in *Input) string {
 		return fmt.Sprintf("%s reports epoch %d, but the record here is still in epoch %d",
 			in.Other, in.Peer.Epoch, rec.Epoch)
 	case in.keysWrong() && !local.Engine:
-		return in.Self + " cannot serve: " + whyKeysWrong
+		return in.Self + " cannot serve: " + WhyKeysWrong
 	case local.Disowned:
 		return in.Self + " cannot serve, and yields to " + in.Other
 	case local.Role == Standby && in.notPromotableBecause() != "":

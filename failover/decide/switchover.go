@@ -50,19 +50,19 @@ func (in *Input) reliefBecause() string {
 	case in.Record.Paused:
 		return ""
 	case local.Disk.Damage > in.Peer.Disk.Damage && !local.Engine && in.Request.SwitchTo == "":
-		return whyKeysWrong
+		return WhyKeysWrong
 	case !local.Role.Runs() && local.Served, in.yieldsProvisionalEpoch():
-		return "its PostgreSQL has died"
+		return WhyDied
 	case !local.Role.Runs() && local.DownFor > startGrace:
-		return "its PostgreSQL does not start"
+		return WhyNoStart
 	case local.Role == Standby && in.notPromotableBecause() != "":
 		return in.notPromotableBecause()
 	case in.NotWritable():
-		return "its PostgreSQL is not writable"
+		return WhyNotWritable
 	case local.Role == Primary && local.UnresponsiveFor > hungAfter:
-		return "its PostgreSQL does not answer queries"
+		return WhyUnresponsive
 	case !local.Engine && max(local.SetupFailingFor, local.CheckFailingFor) > writesFailingAfter:
-		return WhyDatabase + "failing to load"
+		return WhyNoLoad
 	}
 	return ""
 }

@@ -2,8 +2,8 @@ package decide
 
 import "kineshim/internal/record"
 
-// Reasons that state.CauseOf distinguishes. Those about PostgreSQL contain its name. They are
-// stored in the record and exchanged between versions: never reword them.
+// The reasons for a takeover, and for a request for relief. They are also identifiers: state.CauseOf
+// compares them, the record stores them, and members of different versions exchange them. Never reword them.
 const (
 	WhyProcess    = "the primary's process is dead"
 	WhySilent     = "the primary is silent"
@@ -11,8 +11,19 @@ const (
 	WhyRelief     = record.WhyRelieved
 	WhySwitchover = "switchover"
 	WhyMayLack    = "it may lack acknowledged writes"
-	// WhyDatabase begins the reasons about a copy of the data.
-	WhyDatabase = "its database is "
+
+	WhyNotRunning   = "the primary's PostgreSQL is not running"
+	WhyDied         = "its PostgreSQL has died"
+	WhyNoStart      = "its PostgreSQL does not start"
+	WhyNotWritable  = "its PostgreSQL is not writable"
+	WhyUnresponsive = "its PostgreSQL does not answer queries"
+
+	WhyKeysWrong     = "its database is damaged"
+	WhyNoLoad        = "its database is failing to load"
+	WhyOtherCluster  = "its database is not the cluster's"
+	WhyOtherTimeline = "its database is on another timeline"
+	WhyBehindHistory = "its database is older than the cluster's history"
+	WhyBehindStandby = "its database is older than the standby's"
 )
 
 // takeOverBecause returns why this node, the Raft leader and standby, must take over as the
@@ -52,7 +63,7 @@ func (in *Input) primaryGoneBecause() string {
 	case peer.Relief:
 		return WhyRelief
 	case !peer.Role.Runs() && peer.NotReadyFor > notReadyGrace:
-		return "the primary's PostgreSQL is not running"
+		return WhyNotRunning
 	}
 	return ""
 }
@@ -89,15 +100,15 @@ func (in *Input) notPromotableBecause() string {
 	case local.Role != Standby:
 		return "its PostgreSQL is " + string(local.Role)
 	case in.keysWrong():
-		return whyKeysWrong
+		return WhyKeysWrong
 	case local.SystemID != rec.SystemID:
-		return WhyDatabase + "not the cluster's"
+		return WhyOtherCluster
 	case rec.Primary != in.Self && !in.onRecordedTimeline(local.Timeline):
-		return WhyDatabase + "on another timeline"
+		return WhyOtherTimeline
 	case behindTimeline || behindTakeover:
-		return WhyDatabase + "older than the cluster's history"
+		return WhyBehindHistory
 	case in.standbyIsAhead():
-		return WhyDatabase + "older than the standby's"
+		return WhyBehindStandby
 	}
 	return ""
 }

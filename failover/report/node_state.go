@@ -116,7 +116,10 @@ func roleText(v *datanode.View) (role, why string) {
 
 	step := pg.Progress.Step
 	if failure != "" && step != postgres.StepAwaitTransaction {
-		step = strings.TrimPrefix(step+"; the last attempt failed: "+failure, "; ")
+		if step != "" {
+			step += "; "
+		}
+		step += "the last attempt failed: " + failure
 	}
 
 	switch lane.Running {

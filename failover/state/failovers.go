@@ -2,7 +2,6 @@ package state
 
 import (
 	"slices"
-	"strings"
 
 	"kineshim/failover/decide"
 	"kineshim/internal/record"
@@ -38,24 +37,24 @@ func CauseOf(c record.Command, primary, relief string) string {
 	case c.Node == primary:
 		return CauseRestart
 	case why == decide.WhyRelief:
-		return decodeCause(relief)
+		return causeOfReason(relief)
 	}
-	return decodeCause(why)
+	return causeOfReason(why)
 }
 
-// decodeCause classifies the reason of a takeover, or of a request for relief. Members send no code
-// with it, and may run another release, so this function alone depends on its wording.
-func decodeCause(why string) string {
-	switch {
-	case why == decide.WhySwitchover:
+// causeOfReason classifies the reason of a takeover, or of a request for relief.
+func causeOfReason(why string) string {
+	switch why {
+	case decide.WhySwitchover:
 		return CauseSwitchover
-	case why == decide.WhyProcess:
+	case decide.WhyProcess:
 		return CauseProcess
-	case why == decide.WhySilent, why == decide.WhyLockedOut:
+	case decide.WhySilent, decide.WhyLockedOut:
 		return CauseSilence
-	case strings.Contains(why, "PostgreSQL"):
+	case decide.WhyNotRunning, decide.WhyDied, decide.WhyNoStart, decide.WhyNotWritable, decide.WhyUnresponsive:
 		return CausePostgres
-	case strings.HasPrefix(why, decide.WhyDatabase), why == decide.WhyMayLack:
+	case decide.WhyMayLack, decide.WhyKeysWrong, decide.WhyNoLoad, decide.WhyOtherCluster, decide.WhyOtherTimeline,
+		decide.WhyBehindHistory, decide.WhyBehindStandby:
 		return CauseData
 	}
 	return CauseOther

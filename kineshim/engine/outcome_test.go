@@ -34,3 +34,15 @@ func TestErrors_ReportOutcome(t *testing.T) {
 		}
 	}
 }
+
+// A member of 0.7.0 has only this text to tell an unknown outcome from a request that it may repeat.
+func TestOutcomeUnknown_IsTheReleasedText(t *testing.T) {
+	const released = "etcdserver: no leader: why; whether the request was done is not known"
+
+	if sent := status.Convert(InDoubt("why")).Message(); sent != released {
+		t.Errorf("InDoubt() sends %q, want %q", sent, released)
+	}
+	if received := Unavailable(released); NotDone(received) || !IsInDoubt(received) {
+		t.Errorf("Unavailable(%q) doesn't leave the outcome unknown", released)
+	}
+}

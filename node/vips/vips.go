@@ -143,7 +143,7 @@ func (s *Set) States() []*pb.VipState {
 			Address: a.Address.Addr().String(), Interface: a.Interface, Mac: a.MAC, Held: a.Held, HookOnly: a.HookOnly,
 			Problem: a.Problem, Unusable: a.Unusable, Draining: a.Draining, Macs: a.MACs, Unanswered: a.Unanswered,
 			ForeignMac: a.ForeignMAC, Hook: a.Hook, HookFailing: a.HookFailing, HookMoved: a.HookMoved,
-			Conflicts: a.Conflicts, Takeovers: a.Takeovers, HookFailures: a.HookFailures,
+			Conflicts: a.Conflicts, Takeovers: a.Takeovers, HookFailures: a.HookFailures, UnpluggedLink: a.UnpluggedLink,
 		})
 	}
 	return out

@@ -12,7 +12,6 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"kineshim/internal/health/healthcode"
 	"kineshim/postgres"
 	"kineshim/postgres/pgpackages"
 	"kineshim/postgres/pgsession"
@@ -20,6 +19,10 @@ import (
 
 //go:embed extensions.sql
 var extensionProcedures string
+
+// ErrNotPreloaded means that an extension's library is only loaded with the next start. A rolling restart
+// of 0.7.0 looks for its text, so that must not change.
+var ErrNotPreloaded = errors.New("isn't preloaded yet")
 
 // RejectedExtension matches, with errors.Is, the error for an entry of Application.Extensions that
 // PostgreSQL has rolled back, for a reason that neither a retry nor a restart will remove.
@@ -147,8 +150,8 @@ func (ad *Admin) ensureExtension(ctx context.Context, database, user string, pla
 		switch {
 		case err == nil:
 		case ad.conf.AwaitsPreload(e.Name):
-			return fmt.Errorf("the extension %s %s: first restart kineshim, as shimctl status shows (%w)",
-				e.Name, healthcode.PhraseNotPreloaded, err)
+			return fmt.Errorf("the extension %s %w: first restart kineshim, as shimctl status shows (%w)",
+				e.Name, ErrNotPreloaded, err)
 		case isRejection(err):
 			return fmt.Errorf("%w: %w", RejectedExtension{Database: database, Entry: plan.entry}, err)
 		default:

@@ -44,6 +44,8 @@ type Message struct {
 	// Text is the whole message in human-readable form.
 	Text string `json:"text"`
 
+	// body is the part of Text below the headline.
+	body string
 	// unsure means that action may yet turn out to be required.
 	unsure bool
 }
@@ -214,20 +216,21 @@ func (m *Message) finish() {
 	}
 
 	// A text that is too long loses its story first, and then reasons, so that commands stay whole.
-	short := *m
-	tooLong := func() bool { return utf8.RuneCountInString(short.text()) > maxText }
+	short, head := *m, m.Headline+"\n\n"
+	maxBody := maxText - utf8.RuneCountInString(head)
+	tooLong := func() bool { return utf8.RuneCountInString(short.writeBody()) > maxBody }
 	for n := len(m.Story) - 1; n >= 0 && tooLong(); n-- {
 		short.Story = append(slices.Clone(m.Story[:n]), "…")
 	}
 	for n := len(m.Why) - 1; n >= 1 && tooLong(); n-- {
 		short.Why = abridge.List(m.Why, n+1)
 	}
-	m.Text = cut(short.text(), maxText)
+	m.body = cut(short.writeBody(), maxBody)
+	m.Text = head + m.body
 }
 
-func (m *Message) text() string {
+func (m *Message) writeBody() string {
 	var b strings.Builder
-	b.WriteString(m.Headline + "\n\n")
 	switch {
 	case m.Kind == Trial:
 	case m.Act:

@@ -68,20 +68,20 @@ func (w webhook) request(u *url.URL, credential string, msg Message) request {
 	case credential != "" && w.Service != config.AlarmTelegram:
 		q.header.Set("Authorization", "Bearer "+credential)
 	}
-	_, belowHeadline, _ := strings.Cut(msg.Text, "\n\n")
+
 	switch w.Service {
 	case config.AlarmNtfy: // the topic is the last part of the URL
 		topic := path.Base(u.Path)
 		server := *u
 		server.Path = strings.TrimSuffix(strings.TrimSuffix(u.Path, "/"), topic)
 		q.url = server.String()
-		q.body = map[string]any{"topic": topic, "title": msg.Headline, "message": belowHeadline,
+		q.body = map[string]any{"topic": topic, "title": msg.Headline, "message": msg.body,
 			"priority": priority(msg, ntfyDefault, ntfyUrgent), "tags": []string{tag(msg)}}
 	case config.AlarmGotify:
 		if path.Base(u.Path) != "message" { // people enter the server's URL or the endpoint's
 			q.url = u.JoinPath("message").String()
 		}
-		q.body = map[string]any{"title": msg.Headline, "message": belowHeadline,
+		q.body = map[string]any{"title": msg.Headline, "message": msg.body,
 			"priority": priority(msg, gotifyDefault, gotifyUrgent)}
 	case config.AlarmSlack:
 		q.body = map[string]any{"text": slackText.Replace(msg.Text), "mrkdwn": false}

@@ -31,7 +31,7 @@ func (v view) addresses(n *pb.NodeStatus) health.Condition {
 		return health.Pass(healthcode.AddressTrouble, name)
 	}
 	if i := slices.IndexFunc(n.GetState().GetVips(), lacksCarrier); i >= 0 {
-		link := strings.TrimSuffix(n.GetState().GetVips()[i].GetProblem(), healthcode.PhraseNoCarrier)
+		link := n.GetState().GetVips()[i].GetUnpluggedLink()
 		c = c.Say("%s on %s has no carrier.", link, name).With(healthcode.NoCarrier, true)
 		return c.Do(fmt.Sprintf("check the cable and the switch port of %s on %s, and then read the status again",
 			link, name))
@@ -46,9 +46,7 @@ func (v view) addresses(n *pb.NodeStatus) health.Condition {
 		fmt.Sprintf("until then, if other machines can't reach %s either: sudo shimctl promote %s", silent[0], name))
 }
 
-func lacksCarrier(a *pb.VipState) bool {
-	return strings.HasSuffix(a.GetProblem(), healthcode.PhraseNoCarrier)
-}
+func lacksCarrier(a *pb.VipState) bool { return a.GetUnpluggedLink() != "" }
 
 // addressesHeld fails for a serving primary that can't take a virtual address, doesn't know it, or
 // has it on a link without a carrier. The moment in which an address moves doesn't count.

@@ -19,7 +19,7 @@ import (
 func withoutCarrier(primary string, reachesWitness bool, more ...health.Condition) overview.Overview {
 	serves := primary == "a"
 	state := &pb.NodeState{Role: "standby", DataComplete: true, Streaming: true,
-		Vips: []*pb.VipState{{Address: "192.0.2.10", Held: serves, Problem: "eth0 has no carrier"}}}
+		Vips: []*pb.VipState{{Address: "192.0.2.10", Held: serves, Problem: "eth0 has no carrier", UnpluggedLink: "eth0"}}}
 	if serves {
 		state.Role, state.GateOpen = "primary", true
 	}

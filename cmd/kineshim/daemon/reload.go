@@ -17,6 +17,7 @@ import (
 	"kineshim/internal/config/reload"
 	"kineshim/internal/config/settings"
 	"kineshim/postgres"
+	"kineshim/postgres/admin"
 	"kineshim/raftwitness/join"
 	"kineshim/raftwitness/member"
 )
@@ -136,16 +137,28 @@ func (n *node) checkAddedExtensions(
 }
 
 // settingsWarnings is settings.Member.Warnings.
-func (n *node) settingsWarnings() []string {
-	all := append(n.config.Warnings(), n.pg.BrokenSettings()...)
+func (n *node) settingsWarnings() (all []string, restartSuffices bool) {
+	problems := n.config.Problems()
+	for _, broken := range n.pg.BrokenSettings() {
+		problems = append(problems, errors.New(broken))
+	}
 	// After a change, the reloader reports it too, but not after a failover.
-	if _, err := n.applications.Load().Provisioned(); err != nil && !strings.Contains(strings.Join(all, ""), err.Error()) {
-		all = append(all, err.Error())
+	isReported := errors.Is(errors.Join(problems...), applications.ErrProvision)
+	if _, err := n.applications.Load().Provisioned(); err != nil && !isReported {
+		problems = append(problems, err)
 	}
 	if err := applications.CheckConnections(n.config.Current(), n.pg.Conf.MaxConnections()); err != nil {
+		problems = append(problems, err)
+	}
+
+	for _, err := range problems {
 		all = append(all, err.Error())
 	}
-	return all
+	return all, !slices.ContainsFunc(problems, outlastsRestart)
+}
+
+func outlastsRestart(err error) bool {
+	return !errors.Is(err, reload.ErrRestartNeeded) && !errors.Is(err, admin.ErrNotPreloaded)
 }
 
 // unservedPorts returns why clients would find a port closed on this node.

@@ -56,7 +56,7 @@ func (w *witness) collect(v *voter) health.Report {
 		witnesschecks.Certificate(self, v.node.Certificates()[self], time.Now()),
 		members.Listening(self, w.hosts.Absent(), nil),
 	}
-	if warnings := v.settings.Warnings(); len(warnings) > 0 { // only the servers know whether it has the current ones
+	if warnings, _ := v.settings.Warnings(); len(warnings) > 0 { // only the servers know whether it has the current ones
 		own = append(own, healthcode.Settings(self, warnings))
 	}
 	if s := v.node.Status(); s.Void != "" {

@@ -53,9 +53,9 @@ func (w *witness) openSettings(v *voter) *settings.Member {
 		Store: store, Apply: func(context.Context) { w.configureAlarms(v) },
 		// A shared witness keeps the channels of its file, whatever a cluster sets.
 		FileHasAlarms: func() bool { return !w.shared.Load() && settings.Overridable(w.config.File().Alarms) },
-		Warnings: func() []string {
+		Warnings: func() (_ []string, restartSuffices bool) {
 			_, _, unfit := store.Snapshot().WitnessAlarms(w.config.Current())
-			return append(unfit.Warnings(), w.config.Warnings()...)
+			return append(unfit.Warnings(), w.config.Warnings()...), false // a rolling restart leaves out the witness
 		},
 	}
 }

@@ -102,7 +102,11 @@ func (c *condition) check(st *proto.StatusResponse) error {
 
 // joinReasons puts reasons on one line. Some are whole sentences.
 func joinReasons(reasons []string) string {
-	return strings.ReplaceAll(strings.Join(reasons, "; "), ".; ", "; ")
+	var clauses []string
+	for _, reason := range reasons {
+		clauses = append(clauses, strings.TrimSuffix(reason, "."))
+	}
+	return strings.Join(clauses, "; ")
 }
 
 // unmet returns why the status doesn't satisfy the condition; "" if it does.
@@ -127,9 +131,13 @@ func (c *condition) unmet(st *proto.StatusResponse) string {
 			reasons += fmt.Sprintf(" (%s on %s: %d%%)", p.GetWhat(), n.GetName(), 100*p.GetDoneBytes()/p.GetTotalBytes())
 		}
 	}
+
+	isUnavailable := !report.Available() || !st.GetServing()
 	switch {
-	case !report.Available() || !st.GetServing():
-		return strings.TrimSuffix("the datastore is unavailable: "+reasons, ": ")
+	case isUnavailable && reasons == "":
+		return "the datastore is unavailable"
+	case isUnavailable:
+		return "the datastore is unavailable: " + reasons
 	case c.needsAll() && !report.Armed():
 		return cmp.Or(reasons, "failover is not armed")
 	case c.kind == untilHealthy && !report.Healthy():

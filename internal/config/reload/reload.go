@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"kineshim/internal/config"
-	"kineshim/internal/health/healthcode"
 	"kineshim/internal/process/lifecycle"
 	"kineshim/internal/timers"
 )
@@ -28,6 +27,10 @@ var ErrNotRunning = errors.New("the service is starting or stopping: try again")
 
 // ErrInProgress, from Part.Apply, means that the part is slow, but hasn't failed.
 var ErrInProgress = errors.New("the configuration is still being applied")
+
+// ErrRestartNeeded is the problem of keys that no part can apply. A rolling restart of 0.7.0 looks for its
+// text, so that must not change.
+var ErrRestartNeeded = errors.New("the service must be restarted to apply")
 
 // Options configure a Reloader for the configuration type T.
 type Options[T any] struct {
@@ -71,7 +74,7 @@ type state[T any] struct {
 	file, current T
 	// pending are the keys that wait for a restart.
 	pending  []string
-	warnings []string
+	problems []error
 	// unavailable has the error of each part whose port is unavailable, by the section of its first key.
 	unavailable map[string]error
 }
@@ -93,13 +96,21 @@ func (r *Reloader[T]) Current() T { return r.state.Load().current }
 // File returns it without the cluster settings.
 func (r *Reloader[T]) File() T { return r.state.Load().file }
 
-// Warnings returns what is configured but not in effect. It doesn't block.
-func (r *Reloader[T]) Warnings() []string {
+// Problems returns what is configured but not in effect. It doesn't block.
+func (r *Reloader[T]) Problems() []error {
 	s := r.state.Load()
 	if len(s.pending) == 0 {
-		return slices.Clone(s.warnings)
+		return slices.Clone(s.problems)
 	}
-	return append(slices.Clone(s.warnings), restartNeeded(s.pending))
+	return append(slices.Clone(s.problems), restartNeeded(s.pending))
+}
+
+// Warnings returns the texts of Problems.
+func (r *Reloader[T]) Warnings() (all []string) {
+	for _, err := range r.Problems() {
+		all = append(all, err.Error())
+	}
+	return all
 }
 
 // UnavailablePorts returns why the parts of these sections can't listen. It doesn't block.
@@ -112,8 +123,8 @@ func (r *Reloader[T]) UnavailablePorts(sections ...string) (all []string) {
 	return all
 }
 
-func restartNeeded(keys []string) string {
-	return healthcode.PhraseRestartToApply + strings.Join(keys, ", ")
+func restartNeeded(keys []string) error {
+	return fmt.Errorf("%w %s", ErrRestartNeeded, strings.Join(keys, ", "))
 }
 
 // Add registers a part. Parts are applied in the order in which they were added.
@@ -224,10 +235,7 @@ func (r *Reloader[T]) Reload(ctx context.Context) ([]string, error) {
 	}
 	overridden := slices.DeleteFunc(config.Changed(old, file), func(k string) bool { return slices.Contains(applied, k) })
 	lines := describe(warnings, applied, overridden, pending)
-	if len(failed) > 0 {
-		return lines, errors.New(strings.Join(failed, "\n"))
-	}
-	return lines, nil
+	return lines, errors.Join(failed...)
 }
 
 func describe(warnings, applied, overridden, pending []string) (lines []string) {
@@ -241,7 +249,7 @@ func describe(warnings, applied, overridden, pending []string) (lines []string) 
 		lines = append(lines, "the cluster settings (shimctl config get) override "+strings.Join(overridden, ", "))
 	}
 	if len(pending) > 0 {
-		lines = append(lines, restartNeeded(pending))
+		lines = append(lines, restartNeeded(pending).Error())
 	}
 	if len(applied)+len(overridden)+len(pending) == 0 {
 		lines = append(lines, "the running service already has this configuration")
@@ -262,34 +270,41 @@ func (r *Reloader[T]) reloadable(ctx context.Context, changed []string) (all []s
 }
 
 // apply makes file, with the cluster settings, the current configuration. r.mu must be held.
-func (r *Reloader[T]) apply(ctx context.Context, file T, pending []string) (changed, failed []string) {
+func (r *Reloader[T]) apply(ctx context.Context, file T, pending []string) (changed []string, failed []error) {
 	old := r.state.Load()
 	current, warnings := r.o.Override(file)
 	changed = config.Changed(old.current, current)
-	r.state.Store(&state[T]{file, current, pending, old.warnings, old.unavailable}) // first: parts read Current
+	r.state.Store(&state[T]{file, current, pending, old.problems, old.unavailable}) // first: parts read Current
 	unavailable := map[string]error{}
 	for _, p := range r.parts {
 		if p.err != nil || len(p.concerns(changed)) > 0 {
 			p.err = p.Apply(ctx, current)
 		}
 		if errors.Is(p.err, ErrInProgress) {
-			failed = append(failed, p.err.Error())
+			failed = append(failed, p.err)
 		} else if p.err != nil {
-			failed = append(failed, fmt.Sprintf("applying the configuration failed; retrying: %v", p.err))
+			failed = append(failed, fmt.Errorf("applying the configuration failed; retrying: %w", p.err))
 		}
 		if lifecycle.PortUnavailable(p.err) {
 			section, _, _ := strings.Cut(p.Keys[0], ".")
 			unavailable[section] = p.err
 		}
 	}
-	warnings = slices.Concat(warnings, failed)
-	r.state.Store(&state[T]{file, current, pending, warnings, unavailable})
+
+	var problems []error
+	for _, w := range warnings {
+		problems = append(problems, errors.New(w))
+	}
+	problems = append(problems, failed...)
+	r.state.Store(&state[T]{file, current, pending, problems, unavailable})
+
 	if len(changed) > 0 {
 		r.o.Log.Info("configuration changed", "keys", strings.Join(changed, ","))
 	}
-	for _, w := range warnings {
-		if !slices.Contains(old.warnings, w) {
-			r.o.Log.Warn("part of the configuration is not in effect", "problem", w)
+	for _, err := range problems {
+		isLogged := slices.ContainsFunc(old.problems, func(o error) bool { return o.Error() == err.Error() })
+		if !isLogged {
+			r.o.Log.Warn("part of the configuration is not in effect", "problem", err.Error())
 		}
 	}
 	if len(failed) > 0 {

@@ -260,12 +260,14 @@ func (s *Server) outcome(others []exchanged) []string {
 		}
 		return problems
 	}
-	all := prefixed(s.Name, orUpToDate(s.Warnings()))
+	own, _ := s.Warnings()
+	all := prefixed(s.Name, orUpToDate(own))
 	for _, o := range others {
 		m, p := o.member, o.peer
 		lines := []string{"unreachable; it gets the settings when it is back"}
 		if p.err == nil {
-			lines = orUpToDate(s.problems(m, p))
+			problems, _ := s.problems(m, p)
+			lines = orUpToDate(problems)
 		}
 		all = append(all, prefixed(m.Name, lines)...)
 	}

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"sync"
+
+	"kineshim/internal/health/healthcode"
 )
 
 // message is a request from a data node, or the reply to it. Members of different versions exchange
@@ -15,6 +17,8 @@ type message struct {
 	Sections map[string]section `json:"sections,omitempty"`
 	// Warnings are about the sender's configuration.
 	Warnings []string `json:"warnings,omitempty"`
+	// Need says what ends the Warnings. 0.7.0 doesn't send it.
+	Need healthcode.Need `json:"need,omitempty"`
 	// Format says which forms of the settings the sender can read.
 	Format int `json:"format,omitempty"`
 	// Provided is the result of Member.Provided.
@@ -34,8 +38,9 @@ type Member struct {
 	Store *Store
 	// Apply puts the store's settings into effect.
 	Apply func(context.Context)
-	// Warnings returns what is configured on this member but not in effect. It must not block.
-	Warnings func() []string
+	// Warnings returns what is configured on this member but not in effect, and whether a rolling restart
+	// would apply all of it. It must not block.
+	Warnings func() (_ []string, restartSuffices bool)
 	// Provided, if not nil, lists the settings in effect that the other data node needs too. It must not block.
 	Provided func() []string
 	// FileHasAlarms, if not nil, reports whether the cluster's alarms would override any in the member's file.
@@ -44,6 +49,17 @@ type Member struct {
 	// accepting is held from storing another member's sections until they are in effect, so that no reply
 	// claims them earlier.
 	accepting sync.Mutex
+}
+
+func (m *Member) warnings() ([]string, healthcode.Need) {
+	all, restartSuffices := m.Warnings()
+	switch {
+	case len(all) == 0:
+		return nil, ""
+	case restartSuffices:
+		return all, healthcode.NeedsRestart
+	}
+	return all, healthcode.NeedsOperator
 }
 
 func (m *Member) provided() []string {
@@ -78,7 +94,8 @@ func (m *Member) answer(request []byte, handle func(context.Context, message) (m
 	if err != nil {
 		out.Error = err.Error()
 	}
-	out.Versions, out.Warnings = m.Store.Snapshot().versions(), m.Warnings()
+	out.Versions = m.Store.Snapshot().versions()
+	out.Warnings, out.Need = m.warnings()
 	out.Format = format
 	out.Provided = m.provided()
 	out.FileHasAlarms = m.fileHasAlarms()

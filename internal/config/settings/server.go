@@ -128,7 +128,8 @@ func (s *Server) describe(m record.Member) message {
 	if m.Role != record.Data {
 		return message{Versions: s.sharedWith(m).versions()}
 	}
-	return message{Versions: s.sharedWith(m).versions(), Warnings: s.Warnings(), Provided: s.provided()}
+	warnings, need := s.warnings()
+	return message{Versions: s.sharedWith(m).versions(), Warnings: warnings, Need: need, Provided: s.provided()}
 }
 
 // exchange sends the request with the sections that the member is known to lack, and accepts newer
@@ -136,6 +137,7 @@ func (s *Server) describe(m record.Member) message {
 func (s *Server) exchange(ctx context.Context, m record.Member, request message) peer {
 	p := peer{at: time.Now(), sent: s.describe(m)}
 	request.Versions, request.Warnings = p.sent.Versions, p.sent.Warnings
+	request.Need = p.sent.Need
 	request.Format = format
 	request.Provided = p.sent.Provided
 	if last := s.peer(m); !last.at.IsZero() && last.err == nil {
@@ -175,7 +177,9 @@ func (s *Server) Answer(from string, request []byte) []byte {
 	return s.answer(request, func(ctx context.Context, in message) (map[string]section, error) {
 		s.mu.Lock()
 		if p, ok := s.peers[from]; ok && p.err == nil {
-			p.reply = message{Versions: in.Versions, Warnings: in.Warnings, Format: in.Format, Provided: in.Provided}
+			p.reply = message{
+				Versions: in.Versions, Warnings: in.Warnings, Need: in.Need, Format: in.Format, Provided: in.Provided,
+			}
 			s.peers[from] = p
 		}
 		s.mu.Unlock()
@@ -192,25 +196,39 @@ func (s *Server) Answer(from string, request []byte) []byte {
 
 // Conditions describes the configuration of this node, and of the members that it reaches. It doesn't block.
 func (s *Server) Conditions() []health.Condition {
-	own := s.Warnings()
+	var lacks []string
 	var others []health.Condition
 	for _, m := range s.Network.OtherVoters() {
 		if p := s.peer(m); !p.at.IsZero() && p.err == nil {
-			others = append(others, healthcode.Settings(m.Name, prefixed(m.Name, s.problems(m, p))))
+			problems, need := s.problems(m, p)
+			others = append(others, condition(m.Name, problems, need))
 			if m.Role == record.Data {
-				own = append(own, lacking(s.provided(), p.reply.Provided, m.Name)...)
+				lacks = append(lacks, lacking(s.provided(), p.reply.Provided, m.Name)...)
 			}
 		}
 	}
-	return append([]health.Condition{healthcode.Settings(s.Name, prefixed(s.Name, own))}, others...)
+
+	own, need := s.warnings()
+	if len(lacks) > 0 {
+		need = healthcode.NeedsOperator
+	}
+	return append([]health.Condition{condition(s.Name, append(own, lacks...), need)}, others...)
 }
 
-// problems returns how a member that has answered differs from this node, and its warnings.
-func (s *Server) problems(m record.Member, p peer) (all []string) {
+func condition(name string, warnings []string, need healthcode.Need) health.Condition {
+	return healthcode.Settings(name, prefixed(name, warnings)).With(healthcode.Needs, need)
+}
+
+// problems returns how a member that has answered differs from this node, then its warnings, and what
+// ends them all.
+func (s *Server) problems(m record.Member, p peer) (all []string, _ healthcode.Need) {
 	ours := s.sharedWith(m)
 	if lacks := ours.newerThan(p.reply.Versions); len(lacks) > 0 {
 		why := "doesn't have the current cluster settings for " + strings.Join(slices.Sorted(maps.Keys(lacks)), ", ")
-		all = append(all, strings.TrimSuffix(why+": "+p.reply.Error, ": "))
+		if p.reply.Error != "" {
+			why += ": " + p.reply.Error
+		}
+		all = append(all, why)
 	} else if m.Role == record.Data {
 		all = lacking(p.reply.Provided, s.provided(), s.Name)
 	}
@@ -224,7 +242,11 @@ func (s *Server) problems(m record.Member, p peer) (all []string) {
 				"with shimctl config set", name, s.Name))
 		}
 	}
-	return append(all, p.reply.Warnings...)
+
+	if len(all) == 0 {
+		return p.reply.Warnings, p.reply.Need
+	}
+	return append(all, p.reply.Warnings...), healthcode.NeedsOperator
 }
 
 // prefixed returns a member's warnings with its name, as single lines of limited length.

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"kineshim/internal/config"
+	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/record"
 )
 
@@ -48,7 +50,7 @@ func (s *site) start(name, dir string) {
 	m := &testMember{site: s, dir: dir}
 	m.Server = &Server{
 		Store: Open(dir, "c-1", slog.New(slog.DiscardHandler)),
-		Apply: func(context.Context) {}, Warnings: func() []string { return nil },
+		Apply: func(context.Context) {}, Warnings: func() ([]string, bool) { return nil, false },
 		FileHasAlarms: func() bool { return false },
 		Name:          name, Network: m,
 		Primary: func() (Version, bool) { return Version{Epoch: s.epoch}, s.primary == name },
@@ -298,4 +300,30 @@ func warnings(s *testMember) (all []string) {
 		all = append(all, c.Details...)
 	}
 	return all
+}
+
+func TestConditions_SayWhetherARestartSuffices(t *testing.T) {
+	s := newSite(t)
+	a, b := s.members["a"], s.members["b"]
+	expect := func(observer *testMember, want healthcode.Need) {
+		t.Helper()
+		observer.sync(t.Context(), true)
+		c := health.Report(observer.Conditions()).Get(healthcode.SettingsUnapplied, "b")
+		if got := c.Get(healthcode.Needs); !c.Fails() || got != want {
+			t.Errorf("%s reports %s for b, and the need %q; want a failure, and %q", observer.Name, c.Status, got, want)
+		}
+	}
+
+	for suffices, want := range map[bool]healthcode.Need{true: healthcode.NeedsRestart, false: healthcode.NeedsOperator} {
+		b.Warnings = func() ([]string, bool) { return []string{"a warning"}, suffices }
+		expect(a, want)
+		expect(b, want)
+	}
+
+	b.answer = []byte(`{"warnings":["from 0.7.0"]}`)
+	expect(a, "")
+
+	newer := map[string]Version{"alarms": {Epoch: 9}}
+	b.answer = message{Versions: newer, Warnings: []string{"a warning"}, Need: healthcode.NeedsRestart}.encode()
+	expect(a, healthcode.NeedsOperator)
 }

@@ -15,6 +15,9 @@ const (
 	CallsFrom health.Field[string] = "callsFrom"
 	// NoCarrier means that the link of a virtual address is down on the subject. AddressTrouble has it.
 	NoCarrier health.Field[bool] = "noCarrier"
+	// Needs says what puts the subject's settings into effect. A failing SettingsUnapplied has it, except
+	// from 0.7.0.
+	Needs health.Field[Need] = "needs"
 
 	// Suspends has the codes whose checks the subject doesn't run, and Runs the optional parts that it
 	// still runs. A failing PartLeftOut has both.
@@ -32,6 +35,15 @@ const (
 	// VolumeRecoveryLapsed has those that it is about.
 	// PodsPinned has marks there until it is collected: see appstatus.AskingForRecovery.
 	Recoveries health.Field[[]Recovery] = "recoveries"
+)
+
+// Need is the value of Needs.
+type Need string
+
+const (
+	NeedsRestart Need = "restart"
+	// NeedsOperator means that a restart of kineshim isn't enough.
+	NeedsOperator Need = "operator"
 )
 
 // IsSiteUnreachable reports whether a report is from a remote witness that hears no server.
