@@ -12,10 +12,10 @@ import (
 )
 
 func TestExplain_KnowsEveryCodeWithoutMarkup(t *testing.T) {
-	for _, check := range healthcode.Checks {
-		e, ok := Explain("/doc", check.Code)
+	for _, code := range healthcode.All() {
+		e, ok := Explain("/doc", code)
 		if !ok || e.Meaning == "" || e.Remedy == "" || strings.Contains(e.Meaning+e.Remedy, "](") {
-			t.Errorf("Explain(%s) = %+v, %v", check.Code, e, ok)
+			t.Errorf("Explain(%s) = %+v, %v", code, e, ok)
 		}
 	}
 	if _, ok := Explain("/doc", "of_a_newer_release"); ok {
@@ -23,7 +23,7 @@ func TestExplain_KnowsEveryCodeWithoutMarkup(t *testing.T) {
 	}
 }
 
-// The codes are read from the source, so that one without a row in Checks is noticed.
+// The codes are read from the source, so that one that is neither in Checks nor in DoctorOnly is noticed.
 func TestCodes_AllHaveCheck(t *testing.T) {
 	files, err := filepath.Glob("../../internal/health/healthcode/*.go")
 	if err != nil {
@@ -43,7 +43,7 @@ func TestCodes_AllHaveCheck(t *testing.T) {
 			}
 		}
 	}
-	if declared != len(healthcode.Checks) {
-		t.Errorf("%d codes are declared, and there are %d checks", declared, len(healthcode.Checks))
+	if listed := len(healthcode.All()); declared != listed {
+		t.Errorf("%d codes are declared, and %d are listed", declared, listed)
 	}
 }

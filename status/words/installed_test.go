@@ -37,12 +37,12 @@ func stage(t *testing.T, name, root, prefix string) {
 
 func requirePages(t *testing.T, m health.Manual) {
 	t.Helper()
-	for _, check := range healthcode.Checks {
-		e, _ := Explain(m, check.Code)
+	for _, code := range healthcode.All() {
+		e, _ := Explain(m, code)
 		for _, page := range e.Pages {
 			file, _, _ := strings.Cut(page, "#")
 			if _, err := os.Stat(file); err != nil || !filepath.IsAbs(file) {
-				t.Errorf("%s refers to %s, which isn't an installed file: %v", check.Code, page, err)
+				t.Errorf("%s refers to %s, which isn't an installed file: %v", code, page, err)
 			}
 		}
 	}

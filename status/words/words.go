@@ -19,6 +19,7 @@ var tables = []table{
 	damageWords,
 	databasesWords,
 	datastoreWords,
+	doctorWords,
 	membersWords,
 	podsWords,
 	restartsWords,

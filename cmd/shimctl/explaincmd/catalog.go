@@ -1,7 +1,6 @@
 package explaincmd
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
@@ -22,8 +21,10 @@ type catalog struct {
 }
 
 type codeEntry struct {
-	Code   health.Code   `json:"code"`
-	Impact health.Impact `json:"impact"`
+	Code health.Code `json:"code"`
+	// DoctorOnly means that it is in no health report. It then has no impact.
+	DoctorOnly bool          `json:"doctorOnly,omitempty"`
+	Impact     health.Impact `json:"impact,omitempty"`
 	// Alarm is the kind of alarm that it causes; "": none.
 	Alarm string `json:"alarm,omitempty"`
 	words.Explanation
@@ -37,11 +38,11 @@ type alarmEntry struct {
 
 func newCatalog(manual health.Manual) catalog {
 	c := catalog{Terms: glossary(manual), Alerts: alerts(manual)}
-	for _, check := range healthcode.Checks {
-		explanation, _ := words.Explain(manual, check.Code) // every check is known
-		c.Codes = append(c.Codes, codeEntry{check.Code, check.Impact, check.Alarm, explanation})
+	for _, code := range healthcode.All() {
+		check, doctorOnly := healthcode.Lookup(code), slices.Contains(healthcode.DoctorOnly, code)
+		explanation, _ := words.Explain(manual, code) // every code is known
+		c.Codes = append(c.Codes, codeEntry{code, doctorOnly, check.Impact, check.Alarm, explanation})
 	}
-	slices.SortFunc(c.Codes, func(a, b codeEntry) int { return cmp.Compare(a.Code, b.Code) })
 
 	for _, kind := range slices.Sorted(slices.Values(alarm.Kinds())) {
 		c.Alarms = append(c.Alarms, alarmEntry{kind, kind.Codes(), kind.Explain(manual)})
@@ -72,6 +73,14 @@ func (c catalog) allNames() []string {
 
 	slices.Sort(names)
 	return slices.Compact(names)
+}
+
+// reporter returns the command that shows the current problems with these codes.
+func (c catalog) reporter() string {
+	if slices.ContainsFunc(c.Codes, func(e codeEntry) bool { return e.DoctorOnly }) {
+		return "doctor"
+	}
+	return "status"
 }
 
 // find returns the entries with these names, or all entries if there are no names.

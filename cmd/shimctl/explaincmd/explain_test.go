@@ -84,9 +84,14 @@ func TestExplain_JSON(t *testing.T) {
 
 	var all catalog
 	err := json.Unmarshal([]byte(shimctl.Invoke(t, nil, "", "explain", "-o", "json").Stdout), &all)
-	if err != nil || len(all.Codes) != len(healthcode.Checks) {
-		t.Errorf("got %d codes, %v; want %d", len(all.Codes), err, len(healthcode.Checks))
+	if err != nil || len(all.Codes) != len(healthcode.All()) {
+		t.Errorf("got %d codes, %v; want %d", len(all.Codes), err, len(healthcode.All()))
 	}
+}
+
+func TestExplain_CodeOfDoctor(t *testing.T) {
+	shimctl.Invoke(t, nil, "", "explain", "disk_slow").
+		Expect(t, exitcode.OK, "only doctor reports it", "run on a server: sudo shimctl doctor\n")
 }
 
 func TestExplain_SaysThatManualIsMissing(t *testing.T) {

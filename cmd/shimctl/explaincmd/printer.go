@@ -60,6 +60,9 @@ func (p *printer) entries(found catalog) {
 		p.explanation(string(e.Code)+" (code)", e.Explanation)
 		p.field("impact", strings.ReplaceAll(string(e.Impact), "_", " "))
 		p.field("alarm", e.Alarm)
+		if e.DoctorOnly {
+			p.field("alarm", "none, because only doctor reports it")
+		}
 		p.text.WriteString("\n")
 	}
 
@@ -79,7 +82,7 @@ func (p *printer) entries(found catalog) {
 		p.text.WriteString("\n")
 	}
 
-	p.text.Lines("", "For the current problems and their do: lines, run on a server: sudo shimctl status")
+	p.text.Lines("", "For the current problems and their do: lines, run on a server: sudo shimctl "+found.reporter())
 }
 
 func (p *printer) explanation(title string, e words.Explanation) {

@@ -45,7 +45,7 @@ func suggest(parent *cobra.Command, words []string) []suggestion {
 	if word == "help" {
 		return []suggestion{{parent.CommandPath() + " --help", "describe these commands"}}
 	}
-	if check := healthcode.Lookup(health.Code(word)); check.Code != "" {
+	if healthcode.IsKnown(health.Code(word)) {
 		return []suggestion{{parent.Root().Name() + " explain " + word, "explain this code"}}
 	}
 
