@@ -173,6 +173,24 @@ func essentials(v *report.Metrics) *nodemetrics.Essentials {
 	}
 }
 
+// backupSample returns nil if no backup is configured.
+func backupSample(b *pb.BackupStatus) *nodemetrics.Backup {
+	if b == nil {
+		return nil
+	}
+	return &nodemetrics.Backup{
+		Unstored: time.Duration(b.UnstoredMs) * time.Millisecond, StoredRevision: b.StoredRevision,
+		Verified: backupTime(b.Verified), Snapshot: backupTime(b.Snapshot), Databases: backupTime(b.Databases),
+		Problems: len(b.Problems),
+	}
+}
+
+// backupTime parses a time of the backup's status. "", which means never, is the zero time.
+func backupTime(text string) time.Time {
+	t, _ := time.Parse(time.RFC3339, text)
+	return t
+}
+
 // storeSample returns nil with kine's engine, and before the keys are loaded.
 func (n *Node) storeSample() *nodemetrics.Store {
 	if n.Replica == nil {

@@ -61,8 +61,7 @@ func (l *Liveness) WatchRaft(ctx context.Context, turns func(context.Context) er
 	return nil
 }
 
-// ReportStatus shows the first line of `shimctl status` in `systemctl status`, or what delays a
-// stop.
+// ReportStatus shows the report's headline in `systemctl status`, or what delays a stop.
 func (n *Node) ReportStatus(ctx context.Context, systemd *service.Notifier) error {
 	t := timers.NewTicker(statusInterval)
 	defer t.Stop()

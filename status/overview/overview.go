@@ -14,6 +14,7 @@ import (
 type Facts struct {
 	Now     time.Time
 	Members []Member
+	Record  Record
 	Primary string
 	// Solo means that the primary needs no other voter, and MayLack that the standby may lack writes.
 	Solo, MayLack bool
@@ -26,12 +27,19 @@ type Facts struct {
 	OnlyAddressesDisarm bool
 	// Backup is nil if none is set up.
 	Backup *Backup
+	// CertificateExpiry is by member. Only the daemon knows it.
+	CertificateExpiry map[string]time.Time
+	// Details are those that only a server knows. They are worded already.
+	Details Details
 }
 
 // Member is a machine of the cluster.
 type Member struct {
 	Name    string
 	Witness bool
+	// Version is "", and PostgreSQL's major version 0, if it isn't known.
+	Version  string
+	Postgres uint32
 	// TotalBytes is 0 if the size of its disk isn't known.
 	FreeBytes, TotalBytes uint64
 }
@@ -52,6 +60,7 @@ func New(r health.Report, f Facts) Overview {
 	}
 	o.Causes, o.Notices = v.causes()
 	o.Updates = v.updates()
+	o.Details = v.details()
 	for _, m := range f.Members {
 		o.Machines = append(o.Machines, v.machine(m))
 		if v.works() && f.Primary != "" && !v.isAway(m.Name) {

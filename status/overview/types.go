@@ -56,6 +56,8 @@ type Overview struct {
 	IfLost       []Outcome     `json:"ifLost"`
 	Machines     []Machine     `json:"machines"`
 	Applications []Application `json:"applications"`
+
+	Details Details `json:"details"`
 }
 
 // Cause is a problem with everything that follows from it. No line is in two causes.

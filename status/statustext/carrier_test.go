@@ -35,7 +35,8 @@ func withoutCarrier(primary string, reachesWitness bool, more ...health.Conditio
 	checks.Publish(st, report) // shimctl gets it over the socket
 
 	up := appstatus.Applications{Watched: true, Rows: []appstatus.Application{{Name: "notes", State: appstatus.AppUp}}}
-	return overview.New(checks.Report(st), Facts(st, nil, up))
+	st.Applications = pb.Applications(up)
+	return Overview(st, checks.Report(st))
 }
 
 func TestOverview_LostCarrierIsTheOnlyCause(t *testing.T) {

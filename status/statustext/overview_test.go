@@ -1,6 +1,8 @@
 package statustext_test
 
 import (
+	"encoding/json"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -73,5 +75,44 @@ func TestOverview_StandbyWithoutAddressStillTakesOver(t *testing.T) {
 				t.Errorf("%s: %q, want a takeover: %v", name, text, c.takesOver)
 			}
 		}
+	}
+}
+
+func TestOverview_ShowsOnlyCurrentDisks(t *testing.T) {
+	st := armedStatus()
+	st.Nodes[0].State.DiskFreeBytes, st.Nodes[0].State.DiskTotalBytes = 30<<30, 40<<30
+	st.Nodes[1].State.DiskFreeBytes, st.Nodes[1].State.DiskTotalBytes = 1<<29, 10<<30
+
+	for _, reachable := range []bool{true, false} {
+		st.Armed, st.Nodes[1].Reachable = reachable, reachable
+		lines := statustext.Overview(st, checkstest.Report(st)).Details.Internals
+		if !slices.Contains(lines, "a: 30.0 of 40.0 GiB free") ||
+			slices.Contains(lines, "b: 0.5 of 10.0 GiB free") != reachable {
+			t.Errorf("b is reachable: %v; internals = %q", reachable, lines)
+		}
+	}
+}
+
+// The page is sent again whenever its JSON changes.
+func TestOverview_JSONIgnoresWrites(t *testing.T) {
+	encode := func(writes uint64) string {
+		st := armedStatus()
+		st.Backup = &pb.BackupStatus{StoredRevision: int64(writes), UnstoredMs: int64(writes)}
+		for _, n := range st.Nodes[:2] {
+			n.LagKnown, n.LagBytes = true, writes
+			n.State.Integrity = nil
+			n.State.FlushLsn, n.State.LeaseLeftMs = writes, int64(writes)
+			n.State.DiskFreeBytes, n.State.DiskTotalBytes = 30<<30+writes, 40<<30
+		}
+
+		encoded, err := json.Marshal(statustext.Overview(st, checkstest.Report(st)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(encoded)
+	}
+
+	if before, after := encode(1), encode(5000); before != after {
+		t.Errorf("the overview has changed from\n%s\nto\n%s", before, after)
 	}
 }

@@ -1,5 +1,3 @@
-// Package statustext words the parts of a node's responses that both shimctl and the status page
-// show.
 package statustext
 
 import (

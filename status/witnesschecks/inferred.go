@@ -12,17 +12,23 @@ import (
 	"kineshim/internal/record"
 	"kineshim/raftwitness"
 	"kineshim/status/alarm"
-	"kineshim/status/statuspage"
 )
 
 // leaderSilent is how long a leader may be silent before the witness considers both servers down.
 // It is many times the leader lease.
 const leaderSilent = 5 * time.Second
 
-// Situation is what the witness can tell by itself. It exchanges messages with the server that leads,
-// and learns from the cluster record whether the other one could take over.
-func Situation(r *record.Record, s raftwitness.Status, self string) statuspage.Situation {
-	sit := statuspage.Situation{Primary: r.Primary, Witness: self, Solo: r.Solo(), Unreachable: map[string]bool{}}
+// situation is who has which role, and who is in contact.
+type situation struct {
+	Standby, Witness string
+	Serving, Armed   bool
+	Unreachable      map[string]bool
+}
+
+// situationOf returns what the witness can tell by itself. It exchanges messages with the server that
+// leads, and learns from the cluster record whether the other one could take over.
+func situationOf(r *record.Record, s raftwitness.Status, self string) situation {
+	sit := situation{Witness: self, Unreachable: map[string]bool{}}
 	for _, m := range r.Members {
 		if m.Role == record.Data && m.Name != r.Primary {
 			sit.Standby = m.Name
@@ -54,7 +60,7 @@ func Inferred(r *record.Record, s raftwitness.Status, self string, servers []ala
 			health.Unsure(health.DatastoreUnavailable, "", nil).Say("This witness has not heard from the cluster yet."),
 		}
 	}
-	sit := Situation(r, s, self)
+	sit := situationOf(r, s, self)
 	datastore, failover := health.Pass(health.DatastoreUnavailable, ""), healthcode.Failover(r.Primary, sit.Standby, sit.Armed)
 
 	me, _ := r.Member(self)
@@ -101,7 +107,7 @@ func whyApart(s raftwitness.Status) (all []string) {
 	return all
 }
 
-func whyNotArmed(r *record.Record, s raftwitness.Status, sit statuspage.Situation) (all []string) {
+func whyNotArmed(r *record.Record, s raftwitness.Status, sit situation) (all []string) {
 	if r.Paused {
 		all = append(all, "an operator has paused automatic failover (shimctl resume)")
 	}

@@ -18,6 +18,7 @@ import (
 	"kineshim/status/statuspage"
 	"kineshim/status/statuspage/pagetest"
 	"kineshim/status/witnesschecks"
+	"kineshim/status/words"
 )
 
 // seen is what the witness shows while the servers answer with these reports; nil: one doesn't answer.
@@ -34,7 +35,7 @@ func seen(r *record.Record, s raftwitness.Status, a, b health.Report) statuspage
 	}
 	inferred := witnesschecks.Inferred(r, s, "w", servers, reports)
 	report := (&collector.Collector{Self: "w"}).Collect(time.Now(), inferred, members)
-	c := withMembers(statuspage.Cluster{}, report, r, s, "w")
+	var c statuspage.Cluster
 	c.Show(report.Where(func(c health.Condition) bool { return c.Subject != "w" }), facts(r, "w", time.Now()))
 	return c
 }
@@ -49,14 +50,15 @@ func TestSeen_TrustsTheServers(t *testing.T) {
 	s := raftwitness.Status{LeaderName: "a"}
 	unarmed := healthtest.Datastore(true, false)
 	if c := seen(paired, s, unarmed, unarmed); c.State != statuspage.Warn || c.Conditions.Armed() ||
-		c.Conditions.Why()[0] != healthtest.Detail || c.IfLost[0].State != statuspage.Bad {
+		c.Conditions.Why()[0] != healthtest.Detail || c.Overview.IfLost[0].State != statuspage.Bad {
 		t.Errorf("%+v", c)
 	}
 	if c := seen(paired, s, unarmed, healthtest.Datastore(false, false)); !c.Conditions.Serving() {
-		t.Errorf("a standby that is cut off from the primary wins: %s", c.Headline)
+		t.Errorf("a standby that is cut off from the primary wins: %s", words.Headline(c.Conditions))
 	}
-	if c := seen(paired, s, mute, mute); !c.Conditions.Armed() || !strings.Contains(c.Headline, "unconfirmed") {
-		t.Errorf("without reports: %s", c.Headline)
+	if c := seen(paired, s, mute, mute); !c.Conditions.Armed() ||
+		!strings.Contains(words.Headline(c.Conditions), "unconfirmed") {
+		t.Errorf("without reports: %s", words.Headline(c.Conditions))
 	}
 }
 
@@ -73,26 +75,26 @@ func TestSeen_ShowsPrimary(t *testing.T) {
 		heard    time.Duration
 		state    statuspage.State
 		headline string
-		do, b    string // what to do, and the role of b
+		do, b    string // what to do, and the datastore of b
 	}{
-		"armed, but unconfirmed": {&paired, "a", 0, statuspage.Unknown, "a is the primary", "", "standby, in sync"},
+		"armed, but unconfirmed": {&paired, "a", 0, statuspage.Unknown, "a is the primary", "", "unknown"},
 		"solo": {solo, "a", 0, statuspage.Warn, "a is the primary",
-			"on a: shimctl status", "can't take over"},
+			"on a: shimctl status", "unknown"},
 		"both are silent": {solo, "a", time.Minute, statuspage.Bad,
-			unavailable, "on a: systemctl status kineshim", "no contact"},
-		"a is lost, b lacks writes": {solo, "b", 0, statuspage.Bad, unavailable, "on b: shimctl status", "can't take over"},
+			unavailable, "on a: systemctl status kineshim", "unreachable"},
+		"a is lost, b lacks writes": {solo, "b", 0, statuspage.Bad, unavailable, "on b: shimctl status", "unknown"},
 		"b is about to take over": {&paired, "b", 0, statuspage.Bad, unavailable,
-			"on b: shimctl status", "standby, in sync"},
+			"on b: shimctl status", "unknown"},
 	} {
 		reports := map[string]health.Report{}
 		if c.heard == 0 {
 			reports[c.leader], reports["b"] = mute, mute
 		}
 		got := seen(c.record, raftwitness.Status{LeaderName: c.leader, LeaderHeard: c.heard}, reports["a"], reports["b"])
-		if got.State != c.state || !strings.HasPrefix(got.Headline, c.headline) ||
-			!strings.Contains(strings.Join(got.Conditions.Do(), "; "), c.do) || got.Machines[1].Role != c.b {
-			t.Errorf("%s: %s, %q, %q, b %q", name, got.State, got.Headline, got.Conditions.Do(),
-				got.Machines[1].Role)
+		headline, b := words.Headline(got.Conditions), got.Overview.Machines[1].Datastore.Text
+		if got.State != c.state || !strings.HasPrefix(headline, c.headline) ||
+			!strings.Contains(strings.Join(got.Conditions.Do(), "; "), c.do) || b != c.b {
+			t.Errorf("%s: %s, %q, %q, b %q", name, got.State, headline, got.Conditions.Do(), b)
 		}
 	}
 }
@@ -114,7 +116,7 @@ func TestSeen_RemoteWitnessClaimsNoOutage(t *testing.T) {
 		t.Errorf("causes = %+v; want one, which begins with the uplink", c.Overview.Causes)
 	}
 
-	shown := fmt.Sprint(c.Headline, c.Conditions.Why(), c.Conditions.Do(), c.Machines, c.Overview)
+	shown := fmt.Sprint(words.Headline(c.Conditions), c.Conditions.Why(), c.Conditions.Do(), c.Overview)
 	outageWords := regexp.MustCompile(`(?i)datastore (is )?unavailable|without the datastore|failed|not serving`)
 	if claim := outageWords.FindString(shown); claim != "" {
 		t.Errorf("the page says %q: %s", claim, shown)
@@ -131,19 +133,15 @@ func TestSeen_ShowsProbes(t *testing.T) {
 		{Name: "a", Role: record.Data}, {Name: "b", Role: record.Data}, {Name: "w", Role: record.Witness},
 	}}
 	type probe = raftwitness.Probe
-	for name, c := range map[string]struct {
-		own, standby probe
-		state, link  statuspage.State
-	}{
-		"unwritable":  {probe{Problem: "cause"}, probe{Reachable: true}, statuspage.Warn, statuspage.Good},
-		"unreachable": {probe{}, probe{Problem: "cause"}, statuspage.Warn, statuspage.Bad},
+	for name, c := range map[string]struct{ own, standby probe }{
+		"unwritable":  {probe{Problem: "cause"}, probe{Reachable: true}},
+		"unreachable": {probe{}, probe{Problem: "cause"}},
 	} {
 		s := raftwitness.Status{LeaderName: "a", Probes: map[string]probe{"w": c.own, "b": c.standby}}
 		got := seen(paired, s, mute, mute)
 		why := got.Conditions.Why()
-		if got.State != c.state || got.Links[2].State != c.link ||
-			len(why) != 1 || !strings.HasSuffix(why[0], "cause") {
-			t.Errorf("%s: %s, link %s, %q", name, got.State, got.Links[2].State, why)
+		if got.State != statuspage.Warn || len(why) != 1 || !strings.HasSuffix(why[0], "cause") {
+			t.Errorf("%s: %s, %q", name, got.State, why)
 		}
 	}
 }
@@ -183,12 +181,11 @@ func TestSeen_NoPartContradictsAnother(t *testing.T) {
 				checker.Check(fmt.Sprint(name, inSync, s.LeaderName, s.LeaderHeard), c, history)
 
 				// A solo primary may still wait for its standby, which the servers then show as in sync.
-				if strings.Contains(fmt.Sprint(c.Overview.Machines, c.Links), "not in sync") {
+				if strings.Contains(fmt.Sprint(c.Overview.Machines), "not in sync") {
 					t.Fatalf("%s: the witness claims that b is not in sync", name)
 				}
 			}
 		}
 	}
-	checker.Applied("a lost machine doesn't replicate", "a link to the primary is lost with a machine",
-		"an outage leads the history")
+	checker.Applied("a lost machine has no forecast", "an outage leads the history")
 }

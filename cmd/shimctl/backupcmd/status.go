@@ -10,7 +10,6 @@ import (
 
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
-	"kineshim/cmd/shimctl/statuscmd"
 	"kineshim/internal/cli/termsafe"
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
@@ -44,7 +43,7 @@ The exit code is 1 if no backup is set up or running, or if one of its checks fa
 func showStatus(out io.Writer, st *proto.StatusResponse) error {
 	report := checks.Report(st)
 	ofBackup := report.Where(func(c health.Condition) bool { return alarm.Kind(healthcode.Lookup(c.Code).Alarm) == alarm.Backup })
-	summary := statustext.Overview(st, report).Backup
+	o := statustext.Overview(st, report)
 
 	columns, _ := termsafe.Size(out)
 	t := &terminal.Text{Columns: columns}
@@ -52,17 +51,15 @@ func showStatus(out io.Writer, st *proto.StatusResponse) error {
 		t.Cause("", overview.Cause{Summary: c.Summary, Do: c.Remedy, Details: c.Details, Codes: []string{c.Key()}})
 		t.WriteString("\n")
 	}
-	t.Lines("Backup: ", summary.Text)
-	if st.GetBackup() != nil {
-		t.Lines("", statuscmd.BackupLine(st.GetBackup()))
-	}
+	t.Lines("Backup: ", o.Backup.Text)
+	t.Lines("", o.Details.Backup...)
 
 	if _, err := io.WriteString(out, t.String()); err != nil {
 		return fmt.Errorf("write: %w", err)
 	}
 
 	isRunning := st.GetBackup() != nil && report.Serving() && report.Worst() != health.Unavailable
-	if !isRunning || summary.State == overview.Warn {
+	if !isRunning || o.Backup.State == overview.Warn {
 		return &exitcode.Error{Code: exitcode.Failed}
 	}
 	return nil

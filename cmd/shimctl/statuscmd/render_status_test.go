@@ -106,15 +106,15 @@ func TestRenderStatus_SynchronousInSoloMode(t *testing.T) {
 	st := &proto.StatusResponse{Mode: proto.ModeSolo, Primary: "a", InSync: []string{"a"},
 		Nodes: []*proto.NodeStatus{{Name: "a", Role: "data"}, {Name: "b", Role: "data"}}}
 	const says = "commits still wait for b"
-	if line := recordLine(st); strings.Contains(line, says) {
+	if line := renderStatus(st, 0, true); strings.Contains(line, says) {
 		t.Errorf("asynchronous: %s", line)
 	}
 	st.Synchronous = true
-	if line := recordLine(st); !strings.Contains(line, says) {
+	if line := renderStatus(st, 0, true); !strings.Contains(line, says) {
 		t.Errorf("synchronous: %s", line)
 	}
-	st.Mode = proto.ModePaired
-	if line := recordLine(st); strings.Contains(line, says) {
+	st.Mode, st.InSync = proto.ModePaired, []string{"a", "b"}
+	if line := renderStatus(st, 0, true); strings.Contains(line, says) {
 		t.Errorf("paired: %s", line)
 	}
 }
@@ -134,14 +134,6 @@ func TestRenderStatus_UnknownOutcomes(t *testing.T) {
 	}
 }
 
-func TestRenderStatus_NotesDoNotRepeatTable(t *testing.T) {
-	n := &proto.NodeStatus{Name: "b", Health: "starting",
-		State: &proto.NodeState{Role: "starting", RoleReason: "starting"}}
-	if notes := nodeNotes(n); len(notes) > 0 {
-		t.Errorf("%q", notes)
-	}
-}
-
 func TestRenderStatus_FoldsDetailsOnlyOnTerminal(t *testing.T) {
 	const last = "the last reason"
 	st := Orphaned()
@@ -152,11 +144,5 @@ func TestRenderStatus_FoldsDetailsOnlyOnTerminal(t *testing.T) {
 	}
 	if text := renderStatus(st, 80, true) + renderStatus(st, 0, false); strings.Count(text, last) != 2 {
 		t.Error(text)
-	}
-}
-
-func TestShowLSN(t *testing.T) {
-	if got := showLSN(0x16_B374D848); got != "16/B374D848" {
-		t.Errorf("LSN: got %q", got)
 	}
 }

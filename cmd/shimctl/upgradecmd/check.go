@@ -20,6 +20,7 @@ import (
 	"kineshim/internal/version"
 	"kineshim/proto"
 	"kineshim/status/checks"
+	"kineshim/status/statustext"
 )
 
 // upgrade is the state of an upgrade, and the JSON output of upgrade-check.
@@ -188,7 +189,7 @@ func restartBlockers(st *proto.StatusResponse, u upgrade) []string {
 			why = append(why, fmt.Sprintf("%s is not reachable: %s", n.GetName(), render.OrDash(n.GetHealth())))
 		}
 		if p := n.GetState().GetProgress(); p.GetWhat() != "" {
-			why = append(why, n.GetName()+" is busy: "+render.Progress(p))
+			why = append(why, n.GetName()+" is busy: "+statustext.Progress(p))
 		}
 	}
 	if st.GetBusy() != "" {

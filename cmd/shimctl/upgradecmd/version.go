@@ -13,6 +13,7 @@ import (
 	"kineshim/cmd/shimctl/internal/render"
 	"kineshim/internal/version"
 	"kineshim/proto"
+	"kineshim/status/statustext"
 )
 
 // NewVersion returns the command version.
@@ -48,7 +49,7 @@ func renderVersions(st *proto.StatusResponse) string {
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(w, "shimctl\t%s\t%s %s/%s\n", version.Version, runtime.Version(), runtime.GOOS, runtime.GOARCH)
 	for _, n := range st.GetNodes() {
-		fmt.Fprintf(w, "%s\t%s\t%s\n", n.GetName(), render.OrDash(versionOf(st, n)), render.HeardAgo(n))
+		fmt.Fprintf(w, "%s\t%s\t%s\n", n.GetName(), render.OrDash(versionOf(st, n)), statustext.HeardAgo(n))
 	}
 	_ = w.Flush() // to a strings.Builder
 	if level := st.GetLevel(); level != 0 {

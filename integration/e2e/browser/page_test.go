@@ -234,7 +234,7 @@ func (p *tab) keepsSelection(want string) {
 	const script = `fetch("?part=view.json").then((r) => r.json()).then((view) => {
 		showView(view);
 		getSelection().selectAllChildren(document.querySelector("code"));
-		view.clusters[0].facts.pop();
+		view.clusters[0].overview.machines.pop();
 		showView(view);
 		return getSelection().toString();
 	})`

@@ -25,14 +25,12 @@ const when = (millis) => make("time", { datetime: new Date(millis).toISOString()
 // The server sends null for an empty list.
 const some = (all) => all || [];
 const list = (kind, items) => make("ul", { class: kind }, some(items).map((item) => make("li", {}, item)));
-const facts = (all) => make("dl", {}, some(all).flatMap((f) => [make("dt", {}, f.name), make("dd", {}, f.value)]));
 
 const faint = (...children) => make("p", { class: "faint" }, ...children);
 const icon = (state) => make("span", { class: "icon " + state, "aria-hidden": "true" }, symbols[state]);
 const marked = (state, ...text) => make("div", { class: "cell " + state }, icon(state), make("span", {}, ...text));
 const cell = (c) => (c.text === "-" ? faint("–") : marked(c.state, commands(c.text)));
 const fold = (id, title, ...children) => make("details", { id }, make("summary", {}, title), ...children);
-const card = (title, ...children) => make("section", { class: "card" }, make("h3", {}, title), ...children);
 
 // commands sets what follows a colon in a code font, if that is a command and not a sentence about one.
 function commands(text) {
@@ -84,7 +82,7 @@ function banner(cluster) {
   return make("section", { class: "banner " + o.state },
     make("div", { class: "headline" }, icon(o.state), make("div", {}, make("h1", {}, o.headline),
       cluster.since ? faint("since ", when(cluster.since)) : null,
-      cluster.busy ? faint("In progress: " + cluster.busy) : null)),
+      o.details.busy ? faint("In progress: " + o.details.busy) : null)),
     causes(cluster));
 }
 
@@ -110,12 +108,11 @@ function application(a) {
     volumes.length ? volumes : faint("–")];
 }
 
-function internals(cluster) {
-  const links = some(cluster.links).map((l) => ({ name: `${l.from} to ${l.to}`, value: l.text }));
-  const groups = [["Cluster", cluster.facts], ["Links", links], ["Backup", cluster.backup],
-    ...some(cluster.machines).map((m) => [m.name, m.facts])];
-  return fold("internals-" + cluster.id, "Replication, backup and versions", make("div", { class: "cards" },
-    groups.filter(([, all]) => some(all).length).map(([title, all]) => card(title, facts(all)))));
+// internals returns what shimctl status --wide adds.
+function internals(d) {
+  const replica = (r) => [r.name, ...[r.role, r.health, r.timeline, r.gate].map((text) => text || faint("–"))];
+  return [...table("Replication", ["Machine", "Role", "Health", "Timeline", "Gate"], some(d.replicas).map(replica)),
+    list("lines", d.internals), list("lines", d.backup)];
 }
 
 function details(cluster) {
@@ -129,11 +126,12 @@ function details(cluster) {
       make("dt", {}, "Alarms"), make("dd", {}, cell(o.alarms)),
       o.updates.text ? [make("dt", {}, "Updates"), make("dd", {}, cell(o.updates))] : null),
     table("Machines", ["Machine", "Role", "Datastore", "k3s", "Disk", "Power switch"], some(o.machines).map(machine)),
-    some(cluster.addresses).map((a) => faint(`Virtual address ${a.name}: ${a.value}`)),
+    some(o.details.addresses).map((a) => faint(`Virtual address ${a.address}: ${a.on}`)),
+    some(o.details.notes).map((note) => faint(note)),
     table("Applications", ["Application", "State", "Runs on", "If that server fails", "Volumes"],
       some(o.applications).map(application)),
     make("h2", {}, "History"), make("ol", { class: "history", id: "history-" + cluster.id }),
-    internals(cluster),
+    fold("internals-" + cluster.id, "Replication, backup and versions", make("div", { id: "internals" })),
   ].flat();
 }
 
@@ -221,6 +219,8 @@ function showView(view) {
   keepingPlace(() => {
     update(byId("clusters"), content);
     showHistory();
+    // Updated separately, because a click is lost if the section is replaced under the pointer.
+    if (byId("internals")) update(byId("internals"), internals(cluster.overview.details));
   });
 
   const worst = (sites[0] || cluster || { state: "unknown" }).state;

@@ -27,12 +27,11 @@ func New(t *testing.T) *Checker { return &Checker{t: t, applied: map[string]bool
 // Check applies all rules to a page. state says how it came about.
 func (k *Checker) Check(state any, c statuspage.Cluster, history []statuspage.Entry) {
 	k.page = func() string {
-		return fmt.Sprintf("state: %+v\noverview: %+v\nlinks: %+v\nhistory: %+v", state, c.Overview, c.Links, history)
+		return fmt.Sprintf("state: %+v\noverview: %+v\nhistory: %+v", state, c.Overview, history)
 	}
 
 	k.headline(c.Overview)
 	k.machines(c.Overview)
-	k.links(c)
 	k.history(c, history)
 }
 
@@ -86,28 +85,6 @@ func (k *Checker) machines(o overview.Overview) {
 			slices.Contains([]string{"not in sync", "no takeover", "unreachable"}, label), !takesOver)
 		k.implies("a lost machine has no forecast", label == "unreachable",
 			!slices.ContainsFunc(o.IfLost, func(f overview.Outcome) bool { return f.Machine == m.Name }))
-	}
-}
-
-func (k *Checker) links(c statuspage.Cluster) {
-	rows := map[string]overview.Machine{}
-	for _, m := range c.Overview.Machines {
-		rows[m.Name] = m
-	}
-	causes := fmt.Sprint(c.Overview.Causes)
-
-	for _, l := range c.Links {
-		from, to := rows[l.From], rows[l.To]
-		labels := []string{from.Datastore.Text, to.Datastore.Text}
-		anyLost := slices.Contains(labels, "unreachable")
-		heardByWitness := to.Role == "witness" && strings.Contains(causes, l.From+" may be serving")
-
-		k.implies("the primary is the source", l.Text == "replicating", from.Role == "primary")
-		k.implies("a lost machine doesn't replicate", anyLost, l.Text != "replicating")
-		k.implies("a link to the primary is lost with a machine", l.Text == "no contact" && from.Role == "primary",
-			anyLost || slices.Contains(labels, "unknown"))
-		k.implies("the witness hears a server that may serve", heardByWitness, l.Text != "no contact")
-		k.implies("the link of a standby in sync agrees", to.Datastore.Text == "in sync", l.State != overview.Bad)
 	}
 }
 

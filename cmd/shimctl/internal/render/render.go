@@ -12,26 +12,12 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	protolib "google.golang.org/protobuf/proto"
 
+	"kineshim/internal/timespan"
 	"kineshim/proto"
 )
 
-// Millis formats a duration in milliseconds, for example "420 ms", "12.3 s", "3 min 5 s", "2 h
-// 10 min" or "4 d 3 h".
-func Millis(ms int64) string {
-	d := time.Duration(ms) * time.Millisecond
-	switch {
-	case d < time.Second:
-		return fmt.Sprintf("%d ms", ms)
-	case d < time.Minute:
-		return fmt.Sprintf("%.1f s", d.Seconds())
-	case d < time.Hour:
-		return fmt.Sprintf("%d min %d s", d/time.Minute, d%time.Minute/time.Second)
-	case d < 24*time.Hour:
-		return fmt.Sprintf("%d h %d min", d/time.Hour, d%time.Hour/time.Minute)
-	default:
-		return fmt.Sprintf("%d d %d h", d/(24*time.Hour), d%(24*time.Hour)/time.Hour)
-	}
-}
+// Millis is timespan.Format for a number of milliseconds.
+func Millis(ms int64) string { return timespan.Format(time.Duration(ms) * time.Millisecond) }
 
 // Indent indents each line by two spaces.
 func Indent(s string) string { return "  " + strings.ReplaceAll(s, "\n", "\n  ") }

@@ -1,10 +1,9 @@
-package monitoring
+package statustext_test
 
 import (
 	"testing"
 	"time"
 
-	"kineshim/internal/health/appstatus"
 	pb "kineshim/proto"
 	"kineshim/status/checks"
 	"kineshim/status/collector"
@@ -78,23 +77,18 @@ func (w world) status() *pb.StatusResponse {
 	return st
 }
 
-func TestClusterView_NoPartContradictsAnother(t *testing.T) {
+func TestFacts_NoPartContradictsAnother(t *testing.T) {
 	checker := pagetest.New(t)
 	for _, w := range worlds() {
 		st := w.status()
 		r := (&collector.Collector{Self: w.self}).Collect(time.Now(), checks.Datastore(st, time.Now()), checks.Members(st))
 
-		c := clusterView(st)
-		c.Show(r, statustext.Facts(st, nil, appstatus.Applications{}))
+		var c statuspage.Cluster
+		c.Show(r, statustext.Facts(st))
 		history := c.ShowHistory(r, statuspage.Past{}, time.Now())
 		checker.Check(w, c, history)
-
-		if w.witness == "cut" && c.Links[2].State != statuspage.Good {
-			t.Fatalf("%+v: the standby's link to the witness is %+v", w, c.Links[2])
-		}
 	}
 
 	checker.Applied("failover confirms armed", "failover confirms not armed", "no server is green without a datastore",
-		"in sync lacks no writes", "an unfit standby doesn't take over", "the primary is the source",
-		"the witness hears a server that may serve", "an outage leads the history")
+		"in sync lacks no writes", "an unfit standby doesn't take over", "an outage leads the history")
 }

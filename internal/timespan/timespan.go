@@ -1,0 +1,23 @@
+// Package timespan formats durations for operators.
+package timespan
+
+import (
+	"fmt"
+	"time"
+)
+
+// Format returns, for example, "420 ms", "12.3 s", "3 min 5 s", "2 h 10 min" or "4 d 3 h".
+func Format(d time.Duration) string {
+	switch {
+	case d < time.Second:
+		return fmt.Sprintf("%d ms", d.Milliseconds())
+	case d < time.Minute:
+		return fmt.Sprintf("%.1f s", d.Seconds())
+	case d < time.Hour:
+		return fmt.Sprintf("%d min %d s", d/time.Minute, d%time.Minute/time.Second)
+	case d < 24*time.Hour:
+		return fmt.Sprintf("%d h %d min", d/time.Hour, d%time.Hour/time.Minute)
+	default:
+		return fmt.Sprintf("%d d %d h", d/(24*time.Hour), d%(24*time.Hour)/time.Hour)
+	}
+}
