@@ -13,6 +13,8 @@ import (
 	"sync"
 
 	"kineshim/doctor/finding"
+	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/netio/hostcache"
 	"kineshim/vip"
 )
@@ -32,7 +34,7 @@ type claimed struct {
 
 // checkAddressConflicts looks for other devices with a member's address. It can only ask in this
 // machine's subnets, and says nothing about addresses elsewhere.
-func (n *node) checkAddressConflicts(ctx context.Context, find FindClaimants) []finding.Finding {
+func (n *node) checkAddressConflicts(ctx context.Context, find FindClaimants) health.Report {
 	all := n.addressesToProbe()
 	var asked sync.WaitGroup
 	for i := range all {
@@ -86,7 +88,8 @@ func (c claimed) evaluate(f *finding.Group) {
 	remedy := fmt.Sprintf("find that device by its MAC address, in the router's list of clients, and give it another "+
 		"address\nexclude %s from the router's DHCP range\nthen, on the other members: ip neigh flush to %[1]s", addr)
 	conflict := func(do string, macs []string) {
-		f.Fail(do, "another device has %s, the address of %s: %s", addr, c.member, strings.Join(macs, ", "))
+		f.Fail(healthcode.AddressConflict, do,
+			"another device has %s, the address of %s: %s", addr, c.member, strings.Join(macs, ", "))
 	}
 	compare := fmt.Sprintf("on %s: ip -brief link. A MAC address that isn't listed there is the other device's\n%s",
 		c.member, remedy)
@@ -111,7 +114,8 @@ func (c claimed) evaluate(f *finding.Group) {
 		conflict(fmt.Sprintf("%s\nif it is a second interface of %s instead, admit port %d there too, or disconnect it",
 			remedy, c.member, c.port.Port()), others)
 	case addr.Is6():
-		f.Fail(compare, "another device has %s, the address of %s: %s all answer for it", addr, c.member, macs)
+		f.Fail(healthcode.AddressConflict, compare,
+			"another device has %s, the address of %s: %s all answer for it", addr, c.member, macs)
 	default:
 		f.Unsure(compare, "another device may have %s, the address of %s: %s all answer for it", addr, c.member, macs)
 	}

@@ -23,9 +23,8 @@ func TestBackup_Findings(t *testing.T) {
 			n.status.Backup = &proto.BackupStatus{Destination: "/nas", StoredRevision: 9, Error: "node2: not mounted"}
 		}, []string{"warn node2: not mounted // shimctl backup verify"}},
 		"healthy": {func(n *node) {
-			n.status.Backup = &proto.BackupStatus{Destination: "/nas", StoredRevision: 9, UnstoredMs: 12_300,
-				Verified: "2026-11-30T03:00:00Z"}
-		}, []string{"ok /nas: the oldest unstored change is 12s old, verified 9h0m0s ago"}},
+			n.status.Backup = &proto.BackupStatus{Destination: "/nas", StoredRevision: 9}
+		}, []string{"ok /nas has a backup"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := newNode(t)

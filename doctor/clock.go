@@ -6,6 +6,8 @@ import (
 
 	"kineshim/doctor/finding"
 	"kineshim/doctor/probe"
+	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 const clocksCheck = "clocks"
@@ -14,19 +16,15 @@ const clocksCheck = "clocks"
 // so larger differences do no harm there, but make it hard to compare two machines' logs.
 const maxApart = 5 * time.Second
 
-// whyClocks is part of every finding about a wrong clock.
-const whyClocks = "this matters for certificates, and for comparing logs; " +
-	"failover and the cluster's data don't depend on clocks"
-
 // checkClocks checks this machine's clock, and compares it with those of the members that
 // responded.
-func (n *node) checkClocks(clock probe.Clock, all []reached) []finding.Finding {
+func (n *node) checkClocks(clock probe.Clock, all []reached) health.Report {
 	f := finding.Group{Check: clocksCheck}
 	switch yes, maxError, err := clock.Synchronized(); {
 	case err != nil:
-		f.Warn("timedatectl", "the kernel doesn't report whether its clock is synchronized: %v", err)
+		f.Unsure("timedatectl", "the kernel doesn't report whether its clock is synchronized: %v", err)
 	case !yes:
-		f.Warn("timedatectl set-ntp true, or install chrony", "this machine's clock is not synchronized; %s", whyClocks)
+		f.Warn(healthcode.ClockWrong, "timedatectl set-ntp true, or install chrony", "this machine's clock is not synchronized")
 	default:
 		f.OK("this machine's clock is synchronized to within %s", formatDuration(maxError))
 	}
@@ -47,8 +45,8 @@ func (n *node) evaluateClock(f *finding.Group, r reached) {
 		f.OK("%s", text)
 		return
 	}
-	f.Warn(fmt.Sprintf("find out which of the two is wrong: timedatectl, here and on %s", r.member.name),
-		"%s; %s", text, whyClocks)
+	f.Warn(healthcode.ClockWrong,
+		fmt.Sprintf("find out which of the two is wrong: timedatectl, here and on %s", r.member.name), "%s", text)
 }
 
 // clockOffset describes which clock is ahead.

@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"kineshim/doctor/access"
@@ -15,6 +14,8 @@ import (
 	"kineshim/doctor/probe"
 	"kineshim/internal/config"
 	"kineshim/internal/config/configcheck"
+	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/pki/tlsfiles"
 	"kineshim/internal/process/service"
 	"kineshim/postgres"
@@ -26,7 +27,7 @@ import (
 const configCheck = "configuration"
 
 // loadConfig reads the file as kineshim does. Findings mean that kineshim can't start with it.
-func loadConfig(path string) (config.Node, []finding.Finding) {
+func loadConfig(path string) (config.Node, health.Report) {
 	cfg, err := config.LoadNode(path)
 	if _, err = configcheck.Parsed(err); err == nil { // checkValues reports misread values
 		if serr := checkSettings(cfg); serr != nil {
@@ -60,39 +61,28 @@ func checkSettings(cfg config.Node) error {
 const settingsTimeout = 10 * time.Second
 
 // evaluateConfig explains why the configuration can't be used; nil without an error.
-func evaluateConfig(path string, err error) []finding.Finding {
+func evaluateConfig(path string, err error) health.Report {
 	n := finding.Group{Check: configCheck}
 	switch {
 	case err == nil:
 	case errors.Is(err, fs.ErrNotExist):
-		n.Fail("kineshim init and kineshim join create it, as root; "+
+		n.Fail(healthcode.ConfigInvalid, "kineshim init and kineshim join create it, as root; "+
 			"there is an example in /usr/share/doc/kineshim/examples/kineshim.yaml\n"+
 			"if it is elsewhere: shimctl doctor --config FILE", "there is no %s", path)
 	case errors.Is(err, fs.ErrPermission):
-		n.Fail("run it as root: sudo shimctl doctor", "%s cannot be read: permission denied", path)
+		n.Fail(healthcode.CheckIncomplete, "run it as root: sudo shimctl doctor",
+			"%s cannot be read: permission denied", path)
 	default:
-		n.Fail("fix it; the keys are described in docs/reference/configuration.md\nthen: kineshim --config "+
-			service.ShellQuote(path)+" --check", "%s", countErrors(err.Error()))
+		n.Fail(healthcode.ConfigInvalid,
+			"fix it; the keys are described in docs/reference/configuration.md\nthen: kineshim --config "+
+				service.ShellQuote(path)+" --check", "%v", err)
 	}
 	return n.All
 }
 
-// countErrors adds the number of errors to an error that lists them.
-func countErrors(text string) string {
-	head, list, several := strings.Cut(text, ":\n")
-	if !several {
-		return text
-	}
-	mistakes := strings.Count(list, "\n") + 1
-	if mistakes == 1 {
-		return fmt.Sprintf("%s has an error:\n%s", head, list)
-	}
-	return fmt.Sprintf("%s has %d errors:\n%s", head, mistakes, list)
-}
-
 // checkValues runs the validation of kineshim --check. The checks of virtual addresses and
 // PostgreSQL are separate groups.
-func (n *node) checkValues(ctx context.Context, ports probe.Ports) []finding.Finding {
+func (n *node) checkValues(ctx context.Context, ports probe.Ports) health.Report {
 	_, err := config.LoadNode(n.path)
 	all, err := configcheck.Parsed(err)
 	if err != nil {
@@ -110,11 +100,11 @@ func (n *node) checkValues(ctx context.Context, ports probe.Ports) []finding.Fin
 		case p.Key == "client_tls", p.Key == "applications", errors.Is(p, fs.ErrNotExist) && n.user.known:
 			// checkNamedFiles reports these, with more specific remedies.
 		case errors.Is(p, fs.ErrPermission):
-			f.Warn("run it as root: sudo shimctl doctor", "%v", p)
+			f.Unsure("run it as root: sudo shimctl doctor", "%v", p)
 		case p.Warning:
-			f.Warn(remedy, "%v", p)
+			f.Warn(healthcode.ConfigInvalid, remedy, "%v", p)
 		default:
-			f.Fail(remedy, "%v", p)
+			f.Fail(healthcode.ConfigInvalid, remedy, "%v", p)
 		}
 	}
 	if !all.Failed() {
@@ -124,7 +114,7 @@ func (n *node) checkValues(ctx context.Context, ports probe.Ports) []finding.Fin
 }
 
 // checkConfig checks access to the configuration, the files that it names, and the data directory.
-func (n *node) checkConfig(path string, files access.Files) []finding.Finding {
+func (n *node) checkConfig(path string, files access.Files) health.Report {
 	f := finding.Group{Check: configCheck}
 	n.checkConfigFile(&f, path, files)
 	n.checkNamedFiles(&f, files)
@@ -137,7 +127,7 @@ func (n *node) checkConfig(path string, files access.Files) []finding.Finding {
 func (n *node) checkConfigFile(f *finding.Group, path string, files access.Files) {
 	s, err := files.Stat(path)
 	if err != nil {
-		f.Fail("ls -l "+service.ShellQuote(path), "can't read its owner: %v", err)
+		f.Fail(healthcode.PermissionsWrong, "ls -l "+service.ShellQuote(path), "can't read its owner: %v", err)
 		return
 	}
 	const readable, writable, groupWritable = 0o004, 0o002, 0o020
@@ -148,17 +138,19 @@ func (n *node) checkConfigFile(f *finding.Group, path string, files access.Files
 	}
 	switch {
 	case unreadable != nil:
-		f.Fail(access.Remedy(unreadable), "the service cannot read %s: %v", path, unreadable)
+		f.Fail(healthcode.PermissionsWrong, access.Remedy(unreadable), "the service cannot read %s: %v", path, unreadable)
 	case mode&writable != 0:
-		f.Fail(n.onlyFor(path),
+		f.Fail(healthcode.PermissionsWrong, n.onlyFor(path),
 			"every user on this machine can change %s (mode %04o), which contains commands that the service runs", path, mode)
 	case mode&groupWritable != 0:
-		f.Warn("chmod g-w "+service.ShellQuote(path), "the group of %s can change it (mode %04o)", path, mode)
+		f.Warn(healthcode.PermissionsWrong, "chmod g-w "+service.ShellQuote(path),
+			"the group of %s can change it (mode %04o)", path, mode)
 	case mode&readable != 0:
-		f.Warn(n.onlyFor(path), "every user on this machine can read %s (mode %04o), which may contain passwords", path, mode)
+		f.Warn(healthcode.PermissionsWrong, n.onlyFor(path),
+			"every user on this machine can read %s (mode %04o), which may contain passwords", path, mode)
 	case s.UID != 0 && n.user.known && s.UID != n.user.UID:
-		f.Warn("chown root "+service.ShellQuote(path), "%s is owned by user %d, which is neither root nor the service's user",
-			path, s.UID)
+		f.Warn(healthcode.PermissionsWrong, "chown root "+service.ShellQuote(path),
+			"%s is owned by user %d, which is neither root nor the service's user", path, s.UID)
 	case !n.user.known:
 		f.Skip("%s has mode %04o; the service's user is unknown, so its access can't be checked", path, mode)
 	default:
@@ -187,13 +179,13 @@ func (n *node) checkNamedFiles(f *finding.Group, files access.Files) {
 			bit = 1
 		}
 		if sandbox.Hides(named.Path) {
-			f.Fail("copy it to /etc/kineshim, which the service can read, and set "+named.Key+" to that",
-				"%s: the service can't access %s, because its unit hides home directories (ProtectHome=yes)",
-				named.Key, named.Path)
+			f.Fail(healthcode.PermissionsWrong,
+				"copy it to /etc/kineshim, which the service can read, and set "+named.Key+" to that",
+				"%s: the service can't access %s, because its unit hides home directories (ProtectHome=yes)", named.Key, named.Path)
 			continue
 		}
 		if err := access.Check(files, n.user.User, named.Path, bit); err != nil {
-			f.Fail(access.Remedy(err), "%s: %v", named.Key, err)
+			f.Fail(healthcode.PermissionsWrong, access.Remedy(err), "%s: %v", named.Key, err)
 		}
 	}
 	checkShown(f, "client_tls", "clients", n.cfg.ClientTLS)
@@ -208,11 +200,12 @@ func checkShown(f *finding.Group, key, whom string, t config.ClientTLS) {
 	source, err := tlsfiles.Open(tlsfiles.Files{Cert: t.CertFile, Key: t.KeyFile, CA: t.TrustedCAFile},
 		slog.New(slog.DiscardHandler))
 	if err != nil {
-		f.Fail("put a certificate and the matching key there, in PEM format", "%s: %v", key, err)
+		f.Fail(healthcode.CertificateInvalid, "put a certificate and the matching key there, in PEM format",
+			"%s: %v", key, err)
 		return
 	}
 	for _, w := range source.Warnings() {
-		f.Warn("replace the file: kineshim reloads it automatically", "%s: %s", key, w)
+		f.Warn(healthcode.CertificateExpiring, "replace the file: kineshim reloads it automatically", "%s: %s", key, w)
 	}
 	f.OK("%s: the certificate for %s is valid until %s", key, whom, day(source.Leaf().NotAfter))
 }
@@ -228,17 +221,18 @@ func (n *node) checkDataDir(f *finding.Group, files access.Files) {
 	quoted := service.ShellQuote(dir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		f.Fail(fmt.Sprintf("install -d -m 0700 -o %s -g %s %s", owner, owner, quoted), "there is no data directory %s", dir)
+		f.Fail(healthcode.ConfigInvalid, fmt.Sprintf("install -d -m 0700 -o %s -g %s %s", owner, owner, quoted),
+			"there is no data directory %s", dir)
 	case err != nil:
-		f.Fail(access.Remedy(err), "the data directory: %v", err)
+		f.Fail(healthcode.PermissionsWrong, access.Remedy(err), "the data directory: %v", err)
 	case !s.Mode.IsDir():
-		f.Fail("set data_dir to a directory", "%s is not a directory", dir)
+		f.Fail(healthcode.ConfigInvalid, "set data_dir to a directory", "%s is not a directory", dir)
 	case n.user.known && s.UID != n.user.UID:
-		f.Fail(fmt.Sprintf("chown -R %s: %s", owner, quoted),
+		f.Fail(healthcode.PermissionsWrong, fmt.Sprintf("chown -R %s: %s", owner, quoted),
 			"the data directory %s is owned by user %d, but the service runs as %s (%d)", dir, s.UID, n.user.Name, n.user.UID)
 	case s.Mode.Perm()&0o022 != 0:
-		f.Fail("chmod go-w "+quoted, "users other than its owner can write to the data directory %s (mode %04o)",
-			dir, s.Mode.Perm())
+		f.Fail(healthcode.PermissionsWrong, "chmod go-w "+quoted,
+			"users other than its owner can write to the data directory %s (mode %04o)", dir, s.Mode.Perm())
 	default:
 		f.OK("the data directory %s is owned by the service user (mode %04o)", dir, s.Mode.Perm())
 	}

@@ -24,10 +24,10 @@ func TestConfig_ReportsAllErrors(t *testing.T) {
 		want    string
 	}{
 		"two mistakes": {strings.ReplaceAll(doctortest.Config("relative"), "node: a", "node: A"),
-			"FAIL 3 errors:\n  node: // kineshim --config " + path + " --check"},
+			"FAIL k.yaml:\n  node: // kineshim --config " + path + " --check"},
 		"an unknown key": {doctortest.Config(dir) + "colour: red\n", "FAIL unknown key \"colour\" // fix it"},
 		"PostgreSQL's": {doctortest.Config(dir) + "postgres: {settings: {port: '1'}}\n",
-			"FAIL has an error:\n  postgres.settings: // fix it"},
+			"FAIL k.yaml:\n  postgres.settings: // fix it"},
 		"a misspelt one": {doctortest.Config(dir) + "postgres: {settings: {shared_bufers: 1GB}}\n",
 			"FAIL has no setting shared_bufers: did you mean shared_buffers? // fix it"},
 		"no YAML":            {"\tnode: a", "FAIL line 1: invalid YAML // fix it"},
@@ -40,6 +40,9 @@ func TestConfig_ReportsAllErrors(t *testing.T) {
 				return
 			}
 			doctortest.Expect(t, got, tc.want)
+			if name == "two mistakes" && len(got[0].Details) != 3 {
+				t.Errorf("the errors are %q, want three", got[0].Details)
+			}
 		})
 	}
 	_, got := loadConfig(filepath.Join(dir, "none.yaml"))

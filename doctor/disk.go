@@ -12,6 +12,8 @@ import (
 	"kineshim/doctor/finding"
 	"kineshim/doctor/probe"
 	"kineshim/internal/bytesize"
+	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/process/service"
 )
 
@@ -27,12 +29,12 @@ const (
 
 // checkDisk checks the file system of the data directory, and that of PostgreSQL's data if it is a
 // different one.
-func (n *node) checkDisk(ctx context.Context, d probe.Disk) []finding.Finding {
+func (n *node) checkDisk(ctx context.Context, d probe.Disk) health.Report {
 	f := finding.Group{Check: diskCheck}
 	dir := n.cfg.DataDir
 	space, err := d.Space(dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		f.Warn("create it, and run this again", "can't measure the disk: there is no %s yet", dir)
+		f.Unsure("create it, and run this again", "can't measure the disk: there is no %s yet", dir)
 		return f.All
 	}
 	evaluateSpace(&f, dir, space, err)
@@ -48,20 +50,21 @@ func (n *node) checkDisk(ctx context.Context, d probe.Disk) []finding.Finding {
 
 func evaluateSpace(f *finding.Group, dir string, s probe.Space, err error) {
 	if err != nil {
-		f.Fail("dmesg; mount", "%v", err)
+		f.Fail(healthcode.DiskTrouble, "dmesg; mount", "%v", err)
 		return
 	}
 	room := fmt.Sprintf("%s: %s free of %s", dir, bytesize.Format(s.Free), bytesize.Format(s.Total))
 	find := "free up space: du -xhd 1 " + service.ShellQuote(dir) + " ; what else is on this disk?"
 	switch {
 	case s.InBytes.Full:
-		f.Fail(find, "%s: full, so PostgreSQL may stop at any moment", room)
+		f.Fail(healthcode.DiskTrouble, find, "%s: full, so PostgreSQL may stop at any moment", room)
 	case s.Free < s.RefusedMark():
-		f.Fail(find, "%s: below %s writes are refused (NOSPACE)", room, bytesize.Format(s.RefusedMark()))
+		f.Fail(healthcode.DiskTrouble, find,
+			"%s: below %s writes are refused (NOSPACE)", room, bytesize.Format(s.RefusedMark()))
 	case s.InBytes.Low:
-		f.Warn(find, "%s: nearly full. Below %s a primary hands over its role if the other node has enough space; "+
-			"below %s writes are refused",
-			room, bytesize.Format(s.LowMark()), bytesize.Format(s.RefusedMark()))
+		f.Warn(healthcode.DiskTrouble, find,
+			"%s: nearly full. Below %s a primary hands over its role if the other node has enough space; "+
+				"below %s writes are refused", room, bytesize.Format(s.LowMark()), bytesize.Format(s.RefusedMark()))
 	default:
 		f.OK("%s; nearly full below %s", room, bytesize.Format(s.LowMark()))
 	}
@@ -71,7 +74,7 @@ func evaluateSpace(f *finding.Group, dir string, s probe.Space, err error) {
 			dir, s.CopyOnWrite)
 	}
 	if s.InMemory {
-		f.Warn("set data_dir to a directory on a disk",
+		f.Warn(healthcode.VoterVolatile, "set data_dir to a directory on a disk",
 			"%s is in memory: its data is lost when the machine is powered off", dir)
 	}
 }
@@ -84,11 +87,12 @@ func evaluateInodes(f *finding.Group, dir string, s probe.Space) {
 		"or recreate the file system with more inodes: mkfs.ext4 -i 16384"
 	switch {
 	case s.InInodes.Full:
-		f.Fail(find, "%s: PostgreSQL may stop at any moment, even with free disk space", left)
+		f.Fail(healthcode.DiskTrouble, find, "%s: PostgreSQL may stop at any moment, even with free disk space", left)
 	case s.FreeInodes < s.MinWriteInodes():
-		f.Fail(find, "%s: below %d writes are refused (NOSPACE)", left, s.MinWriteInodes())
+		f.Fail(healthcode.DiskTrouble, find, "%s: below %d writes are refused (NOSPACE)", left, s.MinWriteInodes())
 	case s.InInodes.Low:
-		f.Warn(find, "%s: below %d a primary hands over its role if the other node has more; below %d writes are refused",
+		f.Warn(healthcode.DiskTrouble, find,
+			"%s: below %d a primary hands over its role if the other node has more; below %d writes are refused",
 			left, s.LowInodes(), s.MinWriteInodes())
 	}
 }
@@ -96,16 +100,17 @@ func evaluateInodes(f *finding.Group, dir string, s probe.Space) {
 // evaluateSync evaluates how long writes took to reach the disk.
 func evaluateSync(f *finding.Group, dir string, took []time.Duration, err error) {
 	if errors.Is(err, fs.ErrPermission) {
-		f.Warn("run it as root: sudo shimctl doctor", "can't measure the latency of %s: %v", dir, err)
+		f.Unsure("run it as root: sudo shimctl doctor", "can't measure the latency of %s: %v", dir, err)
 		return
 	}
 	if err != nil {
-		f.Fail("dmesg; mount | grep ' / '; smartctl -a on the disk: a primary with such a disk hands over its role",
+		f.Fail(healthcode.DiskTrouble,
+			"dmesg; mount | grep ' / '; smartctl -a on the disk: a primary with such a disk hands over its role",
 			"%s is not writable: %v", dir, err)
 		return
 	}
 	if len(took) == 0 {
-		f.Fail("dmesg; what else writes to this disk? iostat -x 1",
+		f.Fail(healthcode.DiskSlow, "dmesg; what else writes to this disk? iostat -x 1",
 			"%s: timeout: an 8 KiB write did not reach the disk within %v", dir, syncFor)
 		return
 	}
@@ -114,7 +119,8 @@ func evaluateSync(f *finding.Group, dir string, took []time.Duration, err error)
 	text := fmt.Sprintf("%s: fdatasync of 8 KiB, %d samples: median %s, p99 %s", dir, len(took),
 		formatDuration(p50), formatDuration(p99))
 	if p99 > slowSync {
-		f.Warn("what else writes to this disk (iostat -x 1)? SD cards and disks without power-loss protection are too slow",
+		f.Warn(healthcode.DiskSlow,
+			"what else writes to this disk (iostat -x 1)? SD cards and disks without power-loss protection are too slow",
 			"%s: more than %v, and every client write waits for this on both nodes", text, slowSync)
 		return
 	}

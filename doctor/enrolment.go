@@ -9,6 +9,8 @@ import (
 
 	"kineshim/doctor/access"
 	"kineshim/doctor/finding"
+	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/pki"
 	"kineshim/internal/process/service"
 	raftmember "kineshim/raftwitness/member"
@@ -39,27 +41,27 @@ func loadEnrollment(dataDir string) enrollment {
 }
 
 // checkEnrollment checks the identity, its files and its certificates.
-func (n *node) checkEnrollment(files access.Files) []finding.Finding {
+func (n *node) checkEnrollment(files access.Files) health.Report {
 	f := finding.Group{Check: enrollmentCheck}
 	e := n.enrollment
 	switch {
 	case errors.Is(e.err, raftmember.ErrNotEnrolled):
-		f.Fail("on the first data node, once, as root: kineshim init\non the other one, with the command that it prints: "+
-			"echo TOKEN | kineshim join\n"+
-			"if you already did that: the cluster starts when all three have joined; kineshim token, on the first node, "+
-			"prints new commands",
-			"this node isn't in a cluster yet: there is no identity in %s", n.cfg.DataDir)
+		f.Fail(healthcode.NotEnrolled,
+			"on the first data node, once, as root: kineshim init\non the other one, with the command that it prints: "+
+				"echo TOKEN | kineshim join\n"+
+				"if you already did that: the cluster starts when all three have joined; kineshim token, on the first node, "+
+				"prints new commands", "this node isn't in a cluster yet: there is no identity in %s", n.cfg.DataDir)
 		return f.All
 	case errors.Is(e.err, fs.ErrPermission):
-		f.Fail("run it as root: sudo shimctl doctor", "the identity cannot be read: %v", e.err)
+		f.Fail(healthcode.CheckIncomplete, "run it as root: sudo shimctl doctor", "the identity cannot be read: %v", e.err)
 		return f.All
 	case e.err != nil:
-		f.Fail("move it aside; "+n.reenrollAdvice(), "%v", e.err)
+		f.Fail(healthcode.NotEnrolled, "move it aside; "+n.reenrollAdvice(), "%v", e.err)
 		return f.All
 	}
 	if mismatches := n.identityMismatches(); len(mismatches) > 0 {
 		for _, m := range mismatches {
-			f.Fail("fix the configuration: kineshim won't start with it", "%s", m)
+			f.Fail(healthcode.ConfigInvalid, "fix the configuration: kineshim won't start with it", "%s", m)
 		}
 	} else {
 		f.OK("this is %s, a data node of cluster %s", e.id.ServerID, e.id.ClusterID)
@@ -102,10 +104,11 @@ func (n *node) checkCertificates(f *finding.Group) {
 	e := n.enrollment
 	switch {
 	case errors.Is(e.credentialsErr, pki.ErrWrongMember):
-		f.Warn("systemctl restart kineshim: it issues a new certificate, as after serve --alone; if that doesn't help, "+
-			n.reenrollAdvice(), "%v", e.credentialsErr)
+		f.Warn(healthcode.CertificateInvalid,
+			"systemctl restart kineshim: it issues a new certificate, as after serve --alone; if that doesn't help, "+
+				n.reenrollAdvice(), "%v", e.credentialsErr)
 	case e.credentialsErr != nil:
-		f.Fail(n.reenrollAdvice(), "the certificates: %v", e.credentialsErr)
+		f.Fail(healthcode.CertificateInvalid, n.reenrollAdvice(), "the certificates: %v", e.credentialsErr)
 	default:
 		v := e.credentials.Validity()
 		n.evaluateValidity(f, "the certificate of "+e.id.ServerID, v,
@@ -113,7 +116,8 @@ func (n *node) checkCertificates(f *finding.Group) {
 				"grep certificate")
 	}
 	if e.authorityErr != nil && e.credentialsErr == nil {
-		f.Fail(n.reenrollAdvice(), "the key that this node uses to renew certificates: %v", e.authorityErr)
+		f.Fail(healthcode.CertificateInvalid, n.reenrollAdvice(),
+			"the key that this node uses to renew certificates: %v", e.authorityErr)
 	}
 }
 
@@ -121,9 +125,11 @@ func (n *node) checkCertificates(f *finding.Group) {
 func (n *node) evaluateValidity(f *finding.Group, whose string, v pki.Validity, do string) {
 	switch left := v.NotAfter.Sub(n.now); {
 	case left <= 0:
-		f.Fail(do, "%s expired on %s, according to this machine's clock", whose, day(v.NotAfter))
+		f.Fail(healthcode.CertificateExpiring, do,
+			"%s expired on %s, according to this machine's clock", whose, day(v.NotAfter))
 	case v.Overdue(n.now):
-		f.Warn(do, "%s expires on %s, in %s, and its renewal is overdue", whose, day(v.NotAfter), days(left))
+		f.Warn(healthcode.CertificateExpiring, do,
+			"%s expires on %s, in %s, and its renewal is overdue", whose, day(v.NotAfter), days(left))
 	default:
 		f.OK("%s is valid until %s, for %s", whose, day(v.NotAfter), days(left))
 	}
@@ -153,15 +159,15 @@ func (n *node) checkOwners(f *finding.Group, files access.Files) {
 		s, err := files.Stat(path)
 		switch {
 		case errors.Is(err, fs.ErrNotExist) && i < 2:
-			f.Fail(n.reenrollAdvice(), "there is no %s", path)
+			f.Fail(healthcode.NotEnrolled, n.reenrollAdvice(), "there is no %s", path)
 		case err != nil, !n.user.known, n.user.Root():
 		case s.UID != n.user.UID:
-			f.Fail(fmt.Sprintf("chown -R %s: %s", n.user.Name, service.ShellQuote(n.cfg.DataDir)),
+			f.Fail(healthcode.PermissionsWrong, fmt.Sprintf("chown -R %s: %s", n.user.Name, service.ShellQuote(n.cfg.DataDir)),
 				"%s is owned by user %d, but the service runs as %s (%d)", path, s.UID, n.user.Name, n.user.UID)
 			return // one command fixes all files
 		case name == clientKey && s.Mode.Perm()&0o007 == 0 && access.HasACL(path): // for an API server that isn't root
 		case s.Mode.Perm()&0o077 != 0 && !s.Mode.IsDir():
-			f.Warn("chmod 600 "+service.ShellQuote(path),
+			f.Warn(healthcode.PermissionsWrong, "chmod 600 "+service.ShellQuote(path),
 				"%s is secret, but users other than its owner can access it (mode %04o)", path, s.Mode.Perm())
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"kineshim/doctor/finding"
 	"kineshim/internal/fsutil"
+	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
 	"kineshim/internal/pki"
 	"kineshim/internal/pki/clientcerts"
@@ -55,7 +56,7 @@ type manualCertificates struct {
 }
 
 // checkExpiry checks the certificates that a running cluster doesn't renew.
-func (n *node) checkExpiry(root string) []finding.Finding {
+func (n *node) checkExpiry(root string) health.Report {
 	f := finding.Group{Check: expiryCheck}
 	all := n.ownManualCertificates()
 	if k, err := k3sconfig.Inspect(root); err != nil {
@@ -115,8 +116,8 @@ func (m manualCertificates) check(f *finding.Group, now time.Time) {
 		case errors.Is(err, fs.ErrNotExist):
 		case err != nil && m.ofK3s:
 			f.Unsure("sudo shimctl doctor", "can't check when a certificate expires: %v", err)
-		case err != nil:
-			f.Warn("sudo shimctl doctor", "can't check when a certificate expires: %v", err)
+		case err != nil: // not Unsure, which would make the health report's conditions unknown
+			f.Warn(healthcode.CheckIncomplete, "sudo shimctl doctor", "can't check when a certificate expires: %v", err)
 		case first == nil || c.NotAfter.Before(first.NotAfter):
 			first, path = c, file
 		}
@@ -131,11 +132,9 @@ func (m manualCertificates) check(f *finding.Group, now time.Time) {
 	}
 	switch left := first.NotAfter.Sub(now); {
 	case left <= 0 && m.ofK3s:
-		f.Fail(cmp.Or(m.onceExpired, m.remedy), "%s expired on %s", path, date)
-		f.Violates(healthcode.K3sCertificateExpired)
+		f.Fail(healthcode.K3sCertificateExpired, cmp.Or(m.onceExpired, m.remedy), "%s expired on %s", path, date)
 	case left < notice:
-		f.Warn(m.remedy, "%s is valid only until %s", path, date)
-		f.Violates(healthcode.RenewalDue)
+		f.Warn(healthcode.RenewalDue, m.remedy, "%s is valid only until %s", path, date)
 	case m.ofK3s:
 		f.OK("%s is valid until %s", path, date)
 	}

@@ -11,6 +11,7 @@ import (
 	"kineshim/doctor/access"
 	"kineshim/doctor/finding"
 	"kineshim/internal/config"
+	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
 	"kineshim/proto"
 	"kineshim/workloads/fence"
@@ -19,9 +20,9 @@ import (
 const fenceCheck = "power switch"
 
 // checkSwitches reads the state of each power switch, and switches nothing.
-func (n *node) checkSwitches(ctx context.Context, files access.Files) []finding.Finding {
+func (n *node) checkSwitches(ctx context.Context, files access.Files) health.Report {
 	names := slices.Sorted(maps.Keys(n.cfg.Workloads.Fence))
-	found := make([][]finding.Finding, len(names))
+	found := make([]health.Report, len(names))
 	var asked sync.WaitGroup
 	for i, name := range names {
 		asked.Go(func() { found[i] = n.checkSwitch(ctx, files, name, n.cfg.Workloads.Fence[name]) })
@@ -32,7 +33,7 @@ func (n *node) checkSwitches(ctx context.Context, files access.Files) []finding.
 
 // checkOtherSwitch reads the one switch that this server would use. It leaves that alone while the other
 // server is unreachable: many devices allow one session at a time, and kineshim may need it for a power cut.
-func (n *node) checkOtherSwitch(ctx context.Context, p Probes) []finding.Finding {
+func (n *node) checkOtherSwitch(ctx context.Context, p Probes) health.Report {
 	other := n.cfg.Other()
 	cfg, configured := n.cfg.Workloads.Fence[other]
 	f := finding.Group{Check: fenceCheck}
@@ -46,7 +47,7 @@ func (n *node) checkOtherSwitch(ctx context.Context, p Probes) []finding.Finding
 	return f.All
 }
 
-func (n *node) checkSwitch(ctx context.Context, files access.Files, name string, cfg config.Fence) []finding.Finding {
+func (n *node) checkSwitch(ctx context.Context, files access.Files, name string, cfg config.Fence) health.Report {
 	f := finding.Group{Check: fenceCheck}
 	s := fence.New(cfg)
 	switch uid := os.Geteuid(); {
@@ -56,9 +57,8 @@ func (n *node) checkSwitch(ctx context.Context, files access.Files, name string,
 		return f.All
 	case cfg.OptionsFile != "" && access.Check(files, n.user.User, cfg.OptionsFile, 4) != nil:
 		// The agent must not get a file that only root can read.
-		f.Fail("let the service's user read that file; sudo shimctl doctor shows how",
+		f.Fail(healthcode.PowerSwitchTrouble, "let the service's user read that file; sudo shimctl doctor shows how",
 			"%s's switch can't be used, because the service can't read %s", name, cfg.OptionsFile)
-		f.Violates(healthcode.PowerSwitchTrouble)
 		return f.All
 	case uid != n.user.UID:
 		s = s.As(n.user.Credential())
@@ -68,14 +68,14 @@ func (n *node) checkSwitch(ctx context.Context, files access.Files, name string,
 		f.Unsure("check that the switch is reachable from this server", "%s's switch did not answer within %v",
 			name, checkTimeout)
 	case err != nil:
-		f.Fail("check the switch and workloads.fence."+name+"; see docs/set-up/fencing.md", "%s's switch: %v", name, err)
-		f.Violates(healthcode.PowerSwitchTrouble)
+		f.Fail(healthcode.PowerSwitchTrouble, "check the switch and workloads.fence."+name+"; see docs/set-up/fencing.md",
+			"%s's switch: %v", name, err)
 	case off && n.isRunning(name):
-		f.Fail("fix workloads.fence."+name+" now: with this switch, a pod could run twice",
+		f.Fail(healthcode.PowerSwitchTrouble, "fix workloads.fence."+name+" now: with this switch, a pod could run twice",
 			"%s's switch reports off, but %s is running: it is not that server's only power source", name, name)
-		f.Violates(healthcode.PowerSwitchTrouble)
 	case off:
-		f.Warn("when "+name+" should start: sudo shimctl node on "+name, "%s's switch is off", name)
+		f.Warn(healthcode.ServerSwitchedOff, "when "+name+" should start: sudo shimctl node on "+name,
+			"%s's switch is off", name)
 	default:
 		f.OK("%s's switch answers, and is on", name)
 	}

@@ -6,11 +6,13 @@ import (
 	"kineshim/backup/backupconfig"
 	"kineshim/backup/hostfiles"
 	"kineshim/doctor/finding"
+	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // checkHostFiles compares this server's configuration files with the copy that is backed up.
 // checkBackup reports a failed upload. Findings go into reports, so they only name the files.
-func (n *node) checkHostFiles(root string) []finding.Finding {
+func (n *node) checkHostFiles(root string) health.Report {
 	const copyNow = "sudo shimctl backup now"
 	f := finding.Group{Check: backupCheck}
 	if n.cfg.Backup.To == "" {
@@ -23,7 +25,8 @@ func (n *node) checkHostFiles(root string) []finding.Finding {
 		return f.All
 	}
 	for _, omission := range current.Omissions() {
-		f.Warn("fix that, or keep your own copy with the recovery key", "the backup lacks %s", omission)
+		f.Warn(healthcode.BackupMissing, "fix that, or keep your own copy with the recovery key",
+			"the backup lacks %s", omission)
 	}
 
 	copies, err := backupconfig.LoadCopies(n.cfg.DataDir)
@@ -32,11 +35,12 @@ func (n *node) checkHostFiles(root string) []finding.Finding {
 	case err != nil:
 		f.Unsure(copyNow, "can't read the backup's copy of the configuration files: %v", err)
 	case len(outdated) > 0:
-		f.Warn(copyNow+"\nkineshim-checks.timer should copy changes every minute: journalctl -u kineshim-checks",
+		f.Warn(healthcode.BackupMissing,
+			copyNow+"\nkineshim-checks.timer should copy changes every minute: journalctl -u kineshim-checks",
 			"the backup's copy is missing or outdated: %s", strings.Join(outdated, ", "))
 	case len(current.Files) == 0:
 	case copies.Unshared != "":
-		f.Warn("fix that, and then: "+copyNow,
+		f.Warn(healthcode.BackupMissing, "fix that, and then: "+copyNow,
 			"backups that %s uploads may lack this server's configuration files: %s", n.cfg.Other(), copies.Unshared)
 	default:
 		f.OK("the copy of this server's configuration files is up to date")

@@ -8,21 +8,24 @@ import (
 	"syscall"
 
 	"kineshim/doctor/finding"
+	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
+	"kineshim/internal/netio/dialfailure"
 )
 
 const portsCheck = "ports"
 
 // checkPorts evaluates the connections to the other members. Ports of one member with the same
 // problem share a finding.
-func (n *node) checkPorts(all []reached) []finding.Finding {
+func (n *node) checkPorts(all []reached) health.Report {
 	f := finding.Group{Check: portsCheck}
 	for _, r := range all {
-		var order []trouble
-		troubled := map[trouble][]port{}
+		var order []dialfailure.Kind
+		troubled := map[dialfailure.Kind][]port{}
 		for _, p := range r.member.ports() {
 			switch err := r.dials[p.key]; {
 			case err != nil:
-				t := troubleOf(err)
+				t := dialfailure.KindOf(err)
 				if troubled[t] == nil {
 					order = append(order, t)
 				}
@@ -40,36 +43,8 @@ func (n *node) checkPorts(all []reached) []finding.Finding {
 	return f.All
 }
 
-// trouble is the reason why a connection failed.
-type trouble int
-
-const (
-	otherTrouble trouble = iota
-	refused
-	noRoute
-	timedOut
-	noName
-)
-
-func troubleOf(err error) trouble {
-	var name *net.DNSError
-	var slow net.Error
-	switch {
-	case errors.As(err, &name):
-		return noName
-	case errors.Is(err, syscall.ECONNREFUSED):
-		return refused
-	case errors.Is(err, syscall.EHOSTUNREACH), errors.Is(err, syscall.ENETUNREACH),
-		errors.Is(err, syscall.EHOSTDOWN), errors.Is(err, syscall.ENETDOWN):
-		return noRoute
-	case errors.As(err, &slow) && slow.Timeout(): // our deadline, or the kernel's ETIMEDOUT
-		return timedOut
-	}
-	return otherTrouble
-}
-
 // evaluateTrouble explains why the ports can't be reached, and what to do.
-func (n *node) evaluateTrouble(f *finding.Group, r reached, t trouble, ports []port) {
+func (n *node) evaluateTrouble(f *finding.Group, r reached, kind dialfailure.Kind, ports []port) {
 	m, err := r.member, r.dials[ports[0].key]
 	host, _, _ := net.SplitHostPort(ports[0].address)
 	var where []string
@@ -78,23 +53,24 @@ func (n *node) evaluateTrouble(f *finding.Group, r reached, t trouble, ports []p
 	}
 	at := m.name + " at " + strings.Join(where, ", ")
 	open := n.openPorts(m, ports)
-	switch t {
-	case refused:
+	switch {
+	case kind == dialfailure.Refused:
 		n.evaluateRefused(f, m, at, open)
-	case noRoute:
-		f.Fail(fmt.Sprintf("is %s powered on, and is the address right? %s\na firewall can also cause this: %s",
-			m.name, routeTo(host), open),
-			"%s: unreachable: %v", at, innermost(err))
-	case timedOut:
-		f.Fail(fmt.Sprintf("a firewall on either machine or between them drops the packets: %s\n"+
-			"or %s is powered off, is hung, or has a different address: ping %s", open, m.name, host),
+	case kind == dialfailure.NoRoute, errors.Is(err, syscall.EHOSTUNREACH):
+		f.Fail(healthcode.MemberUnreachable,
+			fmt.Sprintf("is %s powered on, and is the address right? %s\na firewall can also cause this: %s",
+				m.name, routeTo(host), open), "%s: unreachable: %v", at, innermost(err))
+	case kind == dialfailure.NoAnswer:
+		f.Fail(healthcode.MemberUnreachable,
+			fmt.Sprintf("a firewall on either machine or between them drops the packets: %s\n"+
+				"or %s is powered off, is hung, or has a different address: ping %s", open, m.name, host),
 			"%s: timeout after %v", at, dialTimeout)
-	case noName:
-		f.Fail(fmt.Sprintf("use its IP address in the configuration, or add its name to /etc/hosts: "+
-			"%s must resolve even while name servers are down", host),
-			"%s: the name can't be resolved: %v", at, err)
+	case kind == dialfailure.Unresolved:
+		f.Fail(healthcode.MemberUnreachable,
+			fmt.Sprintf("use its IP address in the configuration, or add its name to /etc/hosts: "+
+				"%s must resolve even while name servers are down", host), "%s: the name can't be resolved: %v", at, err)
 	default:
-		f.Fail(routeTo(host), "%s: %v", at, err)
+		f.Fail(healthcode.MemberUnreachable, routeTo(host), "%s: %v", at, err)
 	}
 }
 
@@ -122,12 +98,13 @@ func innermost(err error) error {
 func (n *node) evaluateRefused(f *finding.Group, m member, at, open string) {
 	do := fmt.Sprintf("on %s: systemctl status %s; if it is running, check its listen address: ss -ltnp\n"+
 		"a firewall can also cause this: %s", m.name, programOf(m), open)
+	const found = "%s: connection refused: the machine is up, but nothing is listening on that port"
 	if n.running {
-		f.Fail(do, "%s: connection refused: the machine is up, but nothing is listening on that port", at)
+		f.Fail(healthcode.MemberUnreachable, do, found, at)
 		return
 	}
-	f.Warn("if the cluster has not been started yet: run this again afterwards\n"+do,
-		"%s: connection refused: the machine is up, but nothing is listening on that port", at)
+	f.Warn(healthcode.MemberUnreachable, "if the cluster has not been started yet: run this again afterwards\n"+do,
+		found, at)
 }
 
 // programOf returns the member's program, which is also the name of its unit.

@@ -165,9 +165,9 @@ func TestPorts_ClassifiesConnectionErrors(t *testing.T) {
 			n.only(b)
 			got := n.checkPorts(n.reachAll(t.Context(), deaf{b.raft: tc.err, b.peer: tc.err, b.postgres: tc.err}))
 			doctortest.Expect(t, got, tc.want)
-			if all := "2384 (Raft), 192.168.1.11:2383 (peer), 192.168.1.11:5433 (PostgreSQL): "; !strings.Contains(got[0].Found,
-				all) {
-				t.Errorf("%s: not all three ports are named", got[0].Found)
+			const all = "2384 (Raft), 192.168.1.11:2383 (peer), 192.168.1.11:5433 (PostgreSQL): "
+			if !strings.Contains(got[0].Summary, all) {
+				t.Errorf("%s: not all three ports are named", got[0].Summary)
 			}
 		})
 	}

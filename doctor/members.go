@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -85,10 +86,7 @@ func otherData(others []member) member {
 
 // other returns the other data node's name for use in a sentence.
 func (n *node) other() string {
-	if name := otherData(n.others).name; name != "" {
-		return name
-	}
-	return "the other data node"
+	return cmp.Or(otherData(n.others).name, "the other data node")
 }
 
 // isRemote reports whether the member is a remote witness. While kineshim is stopped, that is only known

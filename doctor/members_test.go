@@ -91,8 +91,8 @@ func TestMembers_ChecksNodeWithoutPeers(t *testing.T) {
 		t.Errorf("the other data node is %q", r.Other)
 	}
 	for _, f := range r.Findings {
-		if f.Check == portsCheck || f.Check == vipCheck && f.Level == finding.Warn &&
-			!strings.Contains(f.Found, "this may be the other data node") {
+		if f.Get(finding.Check) == portsCheck || f.Get(finding.Check) == vipCheck && finding.LevelOf(f) == finding.Warn &&
+			!strings.Contains(finding.Text(f), "this may be the other data node") {
 			t.Errorf("%+v", f)
 		}
 	}

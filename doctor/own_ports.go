@@ -14,14 +14,11 @@ import (
 	"kineshim/doctor/finding"
 	"kineshim/doctor/probe"
 	"kineshim/internal/config"
+	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 const bindCheck = "own ports"
-
-// listener is a port that kineshim opens on this machine.
-type listener struct{ config.Listener }
-
-func (l listener) port() int { return portNumber(l.Address) }
 
 // portNumber returns 0 for an invalid address, which the configuration's validation refuses anyway.
 func portNumber(address string) int {
@@ -31,19 +28,16 @@ func portNumber(address string) int {
 }
 
 // listeners returns all ports that this node opens.
-func (n *node) listeners() []listener {
-	var all []listener
+func (n *node) listeners() []config.Listener {
+	var all []config.Listener
 	for _, p := range n.self.ports() {
-		all = append(all, listener{config.Listener{Key: "members." + n.self.name + "." + p.key, Address: p.address}})
+		all = append(all, config.Listener{Key: "members." + n.self.name + "." + p.key, Address: p.address})
 	}
-	for _, l := range n.cfg.Listeners() {
-		all = append(all, listener{l})
-	}
-	return all
+	return append(all, n.cfg.Listeners()...)
 }
 
 // checkOwnPorts checks whether kineshim holds its ports, or could open them.
-func (n *node) checkOwnPorts(ports probe.Ports) []finding.Finding {
+func (n *node) checkOwnPorts(ports probe.Ports) health.Report {
 	f := finding.Group{Check: bindCheck}
 	all := n.listeners()
 	if n.running {
@@ -57,14 +51,16 @@ func (n *node) checkOwnPorts(ports probe.Ports) []finding.Finding {
 		case err == nil:
 			free++
 		case errors.Is(err, syscall.EADDRINUSE):
-			evaluatePortInUse(&f, l, holders()[l.port()], "kineshim is not running")
+			evaluatePortInUse(&f, l, holders()[portNumber(l.Address)], "kineshim is not running")
 		case errors.Is(err, syscall.EADDRNOTAVAIL):
-			f.Fail("fix it, or assign the address to this machine: ip -brief address\n"+config.AddressChangeRemedy,
+			f.Fail(healthcode.ListenAddressAbsent,
+				"fix it, or assign the address to this machine: ip -brief address\n"+config.AddressChangeRemedy,
 				"%s: this machine has no address %s", l.Key, l.Address)
 		case errors.Is(err, syscall.EACCES):
-			f.Warn("run it as root: sudo shimctl doctor", "%s: can't check whether %s is free: %v", l.Key, l.Address, err)
+			f.Unsure("run it as root: sudo shimctl doctor", "%s: can't check whether %s is free: %v", l.Key, l.Address, err)
 		default:
-			f.Fail("fix it, or find the cause: dmesg", "%s: %s: %v", l.Key, l.Address, innermost(err))
+			f.Fail(healthcode.PortUnavailable, "fix it, or find the cause: dmesg",
+				"%s: %s: %v", l.Key, l.Address, innermost(err))
 		}
 	}
 	if free > 0 {
@@ -75,7 +71,7 @@ func (n *node) checkOwnPorts(ports probe.Ports) []finding.Finding {
 
 // checkHeldPorts finds ports that a running kineshim waits for, since it starts without those that
 // the datastore doesn't need. Its process is the one that holds the Raft port.
-func (n *node) checkHeldPorts(ports probe.Ports, all []listener) []finding.Finding {
+func (n *node) checkHeldPorts(ports probe.Ports, all []config.Listener) health.Report {
 	f := finding.Group{Check: bindCheck}
 	byPort := ports.Holders()
 	own := byPort[portNumber(n.self.raft)]
@@ -84,7 +80,7 @@ func (n *node) checkHeldPorts(ports probe.Ports, all []listener) []finding.Findi
 		return f.All
 	}
 	for _, l := range all {
-		holders := byPort[l.port()]
+		holders := byPort[portNumber(l.Address)]
 		foreign := len(holders) > 0 && !slices.ContainsFunc(holders, func(h string) bool { return slices.Contains(own, h) })
 		if foreign && errors.Is(ports.TryListen(l.Address, l.Virtual), syscall.EADDRINUSE) {
 			evaluatePortInUse(&f, l, holders, "kineshim is running without that port")
@@ -96,12 +92,13 @@ func (n *node) checkHeldPorts(ports probe.Ports, all []listener) []finding.Findi
 	return f.All
 }
 
-func evaluatePortInUse(f *finding.Group, l listener, holders []string, consequence string) {
+func evaluatePortInUse(f *finding.Group, l config.Listener, holders []string, consequence string) {
+	port := portNumber(l.Address)
 	who := cmp.Or(strings.Join(holders, " or "), "another program")
-	do := fmt.Sprintf("stop it, or set %s to another port; ss -ltnp 'sport = :%d'", l.Key, l.port())
+	do := fmt.Sprintf("stop it, or set %s to another port; ss -ltnp 'sport = :%d'", l.Key, port)
 	if l.Key == "client_listen" {
 		do = fmt.Sprintf("is it etcd or another datastore? Disable it (systemctl disable --now etcd), "+
-			"or set client_listen; ss -ltnp 'sport = :%d'", l.port())
+			"or set client_listen; ss -ltnp 'sport = :%d'", port)
 	}
-	f.Fail(do, "%s: %s is already listening on %s, and %s", l.Key, who, l.Address, consequence)
+	f.Fail(healthcode.PortUnavailable, do, "%s: %s is already listening on %s, and %s", l.Key, who, l.Address, consequence)
 }

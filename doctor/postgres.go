@@ -13,6 +13,8 @@ import (
 	"kineshim/doctor/access"
 	"kineshim/doctor/finding"
 	"kineshim/doctor/probe"
+	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/postgres"
 	"kineshim/postgres/pgexec"
 )
@@ -21,7 +23,7 @@ const postgresCheck = "postgresql"
 
 // checkPostgres checks the programs, the version of the data, the user, and port conflicts.
 func (n *node) checkPostgres(ctx context.Context, p probe.Postgres, files access.Files,
-	users access.Users) []finding.Finding {
+	users access.Users) health.Report {
 	f := finding.Group{Check: postgresCheck}
 	found, err := p.Find(ctx, n.cfg.Postgres.BinDir, filepath.Join(n.cfg.DataDir, "pgdata"))
 	n.evaluatePrograms(&f, found, err)
@@ -29,7 +31,6 @@ func (n *node) checkPostgres(ctx context.Context, p probe.Postgres, files access
 	if r, ok := p.(raisedSettings); ok && err == nil && found.DataMajor == found.Major {
 		n.evaluateRaised(ctx, &f, r, found.Dir)
 	}
-	n.evaluateRestarts(&f)
 	if err == nil {
 		n.evaluateOtherMajor(&f, found.Major)
 		n.evaluateEndOfLife(&f, found.Major)
@@ -50,7 +51,7 @@ func (n *node) evaluateRaised(ctx context.Context, f *finding.Group, r raisedSet
 		return // another check reports an unreadable data directory
 	}
 	for _, x := range raised {
-		f.Warn(fmt.Sprintf("set %s to %d, or remove it", x.Name, x.To),
+		f.Warn(healthcode.SettingsUnapplied, fmt.Sprintf("set %s to %d, or remove it", x.Name, x.To),
 			"postgres.settings has %s: %s, but PostgreSQL uses %d: this setting can only be increased, "+
 				"because a standby doesn't start with a lower value than the primary had", x.Name, x.Set, x.To)
 	}
@@ -63,16 +64,17 @@ func (n *node) evaluatePrograms(f *finding.Group, p pgexec.Programs, err error) 
 	}
 	switch {
 	case errors.Is(err, fs.ErrPermission):
-		f.Warn("run it as root: sudo shimctl doctor", "can't check PostgreSQL: %v", err)
+		f.Unsure("run it as root: sudo shimctl doctor", "can't check PostgreSQL: %v", err)
 	case err != nil:
-		f.Fail(install, "%v", err)
+		f.Fail(healthcode.PackageMissing, install, "%v", err)
 	case len(p.Missing) > 0:
-		f.Fail(install, "%s lacks %s", p.Dir, strings.Join(p.Missing, ", "))
+		f.Fail(healthcode.PackageMissing, install, "%s lacks %s", p.Dir, strings.Join(p.Missing, ", "))
 	case !pgexec.Supported(p.Major):
-		f.Fail(install, "PostgreSQL %d in %s: versions %s are supported", p.Major, p.Dir, pgexec.SupportedVersions())
+		f.Fail(healthcode.PostgresVersionWrong, install,
+			"PostgreSQL %d in %s: versions %s are supported", p.Major, p.Dir, pgexec.SupportedVersions())
 	case p.DataMajor != 0 && p.DataMajor != p.Major:
-		f.Fail(install, "PostgreSQL %d in %s, but the data in %s is from version %d", p.Major, p.Dir,
-			filepath.Join(n.cfg.DataDir, "pgdata"), p.DataMajor)
+		f.Fail(healthcode.PostgresVersionWrong, install, "PostgreSQL %d in %s, but the data in %s is from version %d",
+			p.Major, p.Dir, filepath.Join(n.cfg.DataDir, "pgdata"), p.DataMajor)
 	case p.DataMajor != 0:
 		f.OK("PostgreSQL %d in %s, the same version as the data", p.Major, p.Dir)
 	default:
@@ -86,7 +88,7 @@ func (n *node) evaluateEndOfLife(f *finding.Group, major int) {
 	finalYear := 2026 + major - 14
 	endOfLife := time.Date(finalYear, time.December, 1, 0, 0, 0, 0, time.UTC)
 	if pgexec.Supported(major) && n.now.After(endOfLife) {
-		f.Warn("see docs/operate/upgrade.md#postgresql-major-upgrade",
+		f.Warn(healthcode.PostgresVersionWrong, "see docs/operate/upgrade.md#postgresql-major-upgrade",
 			"PostgreSQL %d reached its end of life in November %d: its authors no longer fix it", major, finalYear)
 	}
 }
@@ -97,11 +99,11 @@ func (n *node) evaluateOSUser(f *finding.Group, files access.Files, users access
 	name := n.cfg.Postgres.OSUser
 	switch {
 	case !n.user.known:
-		f.Warn("install kineshim's unit, or create its data directory",
+		f.Unsure("install kineshim's unit, or create its data directory",
 			"PostgreSQL's user is unknown: there is neither a unit nor a data directory")
 		return
 	case !n.user.Root() && name != "" && name != n.user.Name:
-		f.Fail("remove postgres.os_user from the configuration",
+		f.Fail(healthcode.ConfigInvalid, "remove postgres.os_user from the configuration",
 			"postgres.os_user is %s, but kineshim runs as %s, and only root can run PostgreSQL as another user",
 			name, n.user.Name)
 		return
@@ -114,13 +116,14 @@ func (n *node) evaluateOSUser(f *finding.Group, files access.Files, users access
 	u, err := users.ByName(name)
 	switch {
 	case err != nil:
-		f.Fail("useradd --system "+name+", or set postgres.os_user",
+		f.Fail(healthcode.ConfigInvalid, "useradd --system "+name+", or set postgres.os_user",
 			"kineshim runs as root, and there is no user %s to run PostgreSQL as: %v", name, err)
 	case u.Root():
-		f.Fail("set postgres.os_user to another user", "PostgreSQL refuses to run as root")
+		f.Fail(healthcode.ConfigInvalid, "set postgres.os_user to another user", "PostgreSQL refuses to run as root")
 	default:
 		if err := access.Check(files, u, n.cfg.DataDir, 1); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			f.Fail("chmod o+x on that directory, or use another data_dir", "kineshim runs PostgreSQL as %s: %v", name, err)
+			f.Fail(healthcode.PermissionsWrong, "chmod o+x on that directory, or use another data_dir",
+				"kineshim runs PostgreSQL as %s: %v", name, err)
 			return
 		}
 		f.OK("PostgreSQL runs as %s", name)
@@ -134,8 +137,9 @@ func (n *node) evaluateOtherMajor(f *finding.Group, major int) {
 	for _, s := range n.status.GetNodes() {
 		state := s.GetState()
 		if theirs := int(state.GetPostgresMajor()); !s.GetSelf() && theirs != 0 && theirs != major {
-			f.Fail(fmt.Sprintf("install the same version on both: %s here, or PostgreSQL %d on %s; "+
-				"or set postgres.bin_dir", pgexec.InstallCommand(theirs), major, other),
+			f.Fail(healthcode.PostgresVersionWrong,
+				fmt.Sprintf("install the same version on both: %s here, or PostgreSQL %d on %s; "+
+					"or set postgres.bin_dir", pgexec.InstallCommand(theirs), major, other),
 				"%s has PostgreSQL %d, but this node has %d: replication needs the same major version", other, theirs, major)
 			return
 		} else if !s.GetSelf() && theirs != 0 {
@@ -165,9 +169,10 @@ func (n *node) evaluateDistribution(f *finding.Group, clusters []probe.Distribut
 			"or, if it isn't needed, pg_dropcluster --stop %s %s, which deletes its data",
 			c.Config, version, name)
 		if c.Automatic {
-			f.Fail(do, "the distribution's PostgreSQL %s also uses port %s and starts at boot", c.Name, port)
+			f.Fail(healthcode.PortUnavailable, do,
+				"the distribution's PostgreSQL %s also uses port %s and starts at boot", c.Name, port)
 		} else {
-			f.Warn(do, "the distribution's PostgreSQL %s also uses port %s", c.Name, port)
+			f.Warn(healthcode.PortUnavailable, do, "the distribution's PostgreSQL %s also uses port %s", c.Name, port)
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"kineshim/doctor/finding"
 	"kineshim/internal/cli/termsafe"
 	"kineshim/internal/cli/witnesspipe"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/pki"
 	"kineshim/raftwitness/transport"
 )
@@ -31,7 +32,7 @@ func (n *node) evaluateAnswer(f *finding.Group, r reached, p port) {
 		case r.silent():
 			found, do = n.explainSilence(m, r.askTook, do)
 		}
-		f.Fail(do, "%s: %s", at, termsafe.Line(found)) // parts of it come from the untrusted peer
+		f.Fail(healthcode.HandshakeFailed, do, "%s: %s", at, termsafe.Line(found)) // parts of it come from the untrusted peer
 		return
 	}
 	a := r.answer
@@ -41,10 +42,12 @@ func (n *node) evaluateAnswer(f *finding.Group, r reached, p port) {
 	}
 	switch {
 	case nameOf(a.Voter.Server) != m.name:
-		f.Fail(fmt.Sprintf("correct members.%s.raft, or the address that %s listens on", m.name, m.name),
+		f.Fail(healthcode.HandshakeFailed,
+			fmt.Sprintf("correct members.%s.raft, or the address that %s listens on", m.name, m.name),
 			"%s: %s responds at that address instead", at, a.Voter.Server)
 	case a.Voter.Role != role:
-		f.Fail(fmt.Sprintf("correct members.%s: only the witness has just a raft address", m.name),
+		f.Fail(healthcode.HandshakeFailed,
+			fmt.Sprintf("correct members.%s: only the witness has just a raft address", m.name),
 			"%s: the member there has the role %q in the cluster, but the configuration says %q", at, a.Voter.Role, role)
 	case a.Voter.Server != m.server:
 		f.OK("%s is reachable at %s (%s), as %s: it was replaced since this node was enrolled, and was %s then",
@@ -53,7 +56,7 @@ func (n *node) evaluateAnswer(f *finding.Group, r reached, p port) {
 		f.OK("%s is reachable at %s (%s), as %s of cluster %s", m.name, p.address, p.name, a.Voter.Server, id.ClusterID)
 	}
 	if a.Certificate.Overdue(n.now) {
-		f.Warn(fmt.Sprintf("its log has the reason: on %s: journalctl -u %s\n"+
+		f.Warn(healthcode.CertificateExpiring, fmt.Sprintf("its log has the reason: on %s: journalctl -u %s\n"+
 			"once it has expired, on the primary's machine: sudo shimctl %s", m.name, programOf(m), replaceCommand(m)),
 			"the certificate of %s expires on %s, in %s, and its renewal is overdue",
 			a.Voter.Server, day(a.Certificate.NotAfter), days(a.Certificate.NotAfter.Sub(n.now)))

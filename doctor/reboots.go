@@ -7,6 +7,8 @@ import (
 
 	"kineshim/doctor/finding"
 	"kineshim/doctor/probe"
+	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/restarts"
 )
 
@@ -21,11 +23,11 @@ const disableDnfReboots = `sudo sed -i 's/^\s*reboot\s*=.*/reboot = never/' ` + 
 const rebootInTurn = "\nto reboot one server at a time: sudo shimctl maintenance restart --reboot"
 
 // checkReboots warns about other programs that reboot this server.
-func checkReboots(ctx context.Context, root string) []finding.Finding {
+func checkReboots(ctx context.Context, root string) health.Report {
 	f := finding.Group{Check: rebootsCheck}
 	warn := func(program, remedy string) {
-		f.Warn(remedy+rebootInTurn, "%s reboots this server without waiting until failover is armed, "+
-			"so both could be down at once", program)
+		f.Warn(healthcode.RebootsUncoordinated, remedy+rebootInTurn,
+			"%s reboots this server without waiting until failover is armed, so both could be down at once", program)
 	}
 
 	reboots, err := probe.UnattendedUpgradesReboot(ctx, root)

@@ -120,7 +120,7 @@ func TestCheckReboots_AptRemedyWorks(t *testing.T) {
 
 func followRebootRemedy(t *testing.T, root string) {
 	t.Helper()
-	remedy := checkReboots(t.Context(), root)[0].Do[0]
+	remedy := checkReboots(t.Context(), root)[0].Remedy[0]
 	remedy = strings.NewReplacer("sudo ", "", "/etc/", root+"/etc/").Replace(remedy)
 	k3stest.Must(t, exec.Command("/bin/sh", "-c", remedy).Run())
 }

@@ -45,5 +45,5 @@ func FindRenewals(cfg config.Node, root string, now, deadline time.Time) (r Rene
 func (m manualCertificates) violates(at time.Time, codes ...health.Code) bool {
 	var found finding.Group
 	m.check(&found, at)
-	return slices.ContainsFunc(found.All, func(f finding.Finding) bool { return slices.Contains(codes, f.Code) })
+	return slices.ContainsFunc(codes, func(code health.Code) bool { return found.All.Get(code, "").Fails() })
 }

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"kineshim/doctor/finding"
+	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 const tripsCheck = "round trips"
@@ -25,7 +27,7 @@ func maxRoundTrip(heartbeat time.Duration) time.Duration { return heartbeat / 4 
 const maxWitnessTrip = 350 * time.Millisecond
 
 // checkTrips evaluates how long connections took.
-func (n *node) checkTrips(all []reached) []finding.Finding {
+func (n *node) checkTrips(all []reached) health.Report {
 	f := finding.Group{Check: tripsCheck}
 	heartbeat := n.cfg.Timing.HeartbeatTimeout
 	limit := maxRoundTrip(heartbeat)
@@ -41,7 +43,7 @@ func (n *node) checkTrips(all []reached) []finding.Finding {
 			if low <= maxWitnessTrip {
 				f.OK("%s", text)
 			} else {
-				f.Warn("find the cause of the latency, or move the witness closer",
+				f.Warn(healthcode.NetworkSlow, "find the cause of the latency, or move the witness closer",
 					"%s: with a witness this far away, a failover may take more than 15 s", text)
 			}
 			continue
@@ -52,7 +54,7 @@ func (n *node) checkTrips(all []reached) []finding.Finding {
 			f.OK("%s", text)
 			continue
 		}
-		f.Warn(n.slower(high),
+		f.Warn(healthcode.NetworkSlow, n.slower(high),
 			"%s: a primary may serve for 70 %% of the timeout after a heartbeat, the next one is sent up to 20 %% later, "+
 				"and two round trips must fit into the rest; otherwise it loses its role although nothing has failed", text)
 	}

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"kineshim/doctor/doctortest"
-	"kineshim/doctor/finding"
+	"kineshim/internal/health"
 	"kineshim/raftwitness/transport"
 )
 
@@ -37,7 +37,7 @@ func TestRoundTrips_MustFitHeartbeatTimeout(t *testing.T) {
 
 func TestRoundTrips_WitnessMayBeFarther(t *testing.T) {
 	n := newNode(t)
-	check := func(trips ...time.Duration) []finding.Finding {
+	check := func(trips ...time.Duration) health.Report {
 		return n.checkTrips([]reached{{member: n.member(t, "w"), trips: trips}})
 	}
 	doctortest.Expect(t, check(305*time.Millisecond, 1305*time.Millisecond), "ok w: ")
@@ -71,7 +71,7 @@ func TestClocks_ReportsSkew(t *testing.T) {
 		"behind": {good, at(-7*time.Second, time.Millisecond),
 			[]string{synchronized, "warn the clock of b is 7.0 s behind this one // timedatectl, here and on b"}},
 		"ahead": {good, at(6*time.Second, time.Millisecond),
-			[]string{synchronized, "warn don't depend on clocks // timedatectl"}},
+			[]string{synchronized, "warn the clock of b is 6.0 s ahead // timedatectl"}},
 		"unknown": {good, at(6*time.Second, 3*time.Second),
 			[]string{synchronized, "ok the clock of b is 6.0 s ahead"}},
 		"no member responded": {good, []reached{{member: n.member(t, "w"), asked: true, askErr: errors.New("no")}, {}},

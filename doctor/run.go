@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -15,6 +16,8 @@ import (
 	"kineshim/doctor/podnetwork"
 	"kineshim/doctor/probe"
 	"kineshim/internal/config"
+	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/process/service"
 	"kineshim/proto"
 	"kineshim/raftwitness/join"
@@ -84,7 +87,7 @@ type node struct {
 	kubernetes         map[string]probe.Unit
 	unitErr, statusErr error
 	// storedSettings are the findings about the cluster settings.
-	storedSettings []finding.Finding
+	storedSettings health.Report
 }
 
 // kubeServer returns what the checks of k3s and k0s need.
@@ -95,7 +98,7 @@ func (n *node) kubeServer(p Probes) kubecheck.Server {
 // check is one group of checks, or several that use the same facts.
 type check struct {
 	name string
-	run  func(context.Context) []finding.Finding
+	run  func(context.Context) health.Report
 }
 
 // Run runs all checks for the node with the configuration at path. It takes little more than ten
@@ -112,53 +115,54 @@ func Run(ctx context.Context, path string, p Probes) finding.Report {
 	}
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	for _, found := range runAll(ctx, []check{
-		{configCheck, func(context.Context) []finding.Finding { return n.checkConfig(path, p.Files) }},
-		{configCheck, func(ctx context.Context) []finding.Finding { return n.checkValues(ctx, p.Ports) }},
-		{configCheck, func(context.Context) []finding.Finding { return n.storedSettings }},
-		{enrollmentCheck, func(context.Context) []finding.Finding { return n.checkEnrollment(p.Files) }},
-		{portsCheck, func(ctx context.Context) []finding.Finding { return n.checkNetwork(ctx, p) }},
-		{conflictsCheck, func(ctx context.Context) []finding.Finding {
-			return n.checkAddressConflicts(ctx, p.Claimants)
-		}},
-		{diskCheck, func(ctx context.Context) []finding.Finding { return n.checkDisk(ctx, p.Disk) }},
-		{postgresCheck, func(ctx context.Context) []finding.Finding {
+	all := slices.Concat(runAll(ctx, []check{
+		{configCheck, func(context.Context) health.Report { return n.checkConfig(path, p.Files) }},
+		{configCheck, func(ctx context.Context) health.Report { return n.checkValues(ctx, p.Ports) }},
+		{configCheck, func(context.Context) health.Report { return n.storedSettings }},
+		{enrollmentCheck, func(context.Context) health.Report { return n.checkEnrollment(p.Files) }},
+		{portsCheck, func(ctx context.Context) health.Report { return n.checkNetwork(ctx, p) }},
+		{conflictsCheck, func(ctx context.Context) health.Report { return n.checkAddressConflicts(ctx, p.Claimants) }},
+		{diskCheck, func(ctx context.Context) health.Report { return n.checkDisk(ctx, p.Disk) }},
+		{postgresCheck, func(ctx context.Context) health.Report {
 			return n.checkPostgres(ctx, p.Postgres, p.Files, p.Users)
 		}},
-		{vipCheck, func(ctx context.Context) []finding.Finding { return n.checkVIPs(ctx, p.Host) }},
-		{vipCheck, func(context.Context) []finding.Finding { return k.CheckNodeIP(k3s, kubecheck.K3sConfig) }},
-		{kubecheck.DatastoreCheck, func(context.Context) []finding.Finding {
+		{vipCheck, func(ctx context.Context) health.Report { return n.checkVIPs(ctx, p.Host) }},
+		{vipCheck, func(context.Context) health.Report { return k.CheckNodeIP(k3s, kubecheck.K3sConfig) }},
+		{kubecheck.DatastoreCheck, func(context.Context) health.Report {
 			return k.CheckDatastore(k3s, kubecheck.K3sConfig, kubecheck.K3sEtcd)
 		}},
-		{kubecheck.DatastoreCheck, func(ctx context.Context) []finding.Finding { return k.CheckK3sData(ctx) }},
-		{kubecheck.DatastoreCheck, func(context.Context) []finding.Finding { return k.CheckK3sEndpoints() }},
-		{kubecheck.DatastoreCheck, func(context.Context) []finding.Finding { return k.CheckK3sSettings() }},
+		{kubecheck.DatastoreCheck, k.CheckK3sData},
+		{kubecheck.DatastoreCheck, func(context.Context) health.Report { return k.CheckK3sEndpoints() }},
+		{kubecheck.DatastoreCheck, func(context.Context) health.Report { return k.CheckK3sSettings() }},
 		{kubecheck.DatastoreCheck, k.CheckK3sMistakes},
-		{kubecheck.DatastoreCheck, func(context.Context) []finding.Finding { return k.CheckK3sHost() }},
-		{expiryCheck, func(context.Context) []finding.Finding { return n.checkExpiry(p.root()) }},
-		{kubecheck.K0sCheck, func(ctx context.Context) []finding.Finding { return k.CheckK0s(ctx, p.Users) }},
-		{kubecheck.AddonsCheck, func(ctx context.Context) []finding.Finding { return k.CheckAddons(ctx) }},
+		{kubecheck.DatastoreCheck, func(context.Context) health.Report { return k.CheckK3sHost() }},
+		{expiryCheck, func(context.Context) health.Report { return n.checkExpiry(p.root()) }},
+		{kubecheck.K0sCheck, func(ctx context.Context) health.Report { return k.CheckK0s(ctx, p.Users) }},
+		{kubecheck.AddonsCheck, k.CheckAddons},
 		{kubecheck.AddonsCheck, k.CheckClientAddress},
-		{podnetwork.CheckName, func(ctx context.Context) []finding.Finding {
+		{podnetwork.CheckName, func(ctx context.Context) health.Report {
 			return podnetwork.Check(ctx, p.root(), n.status.Member(r.Other).GetReachable())
 		}},
-		{longhorn.CheckName, func(ctx context.Context) []finding.Finding { return longhorn.Check(ctx, p.root()) }},
-		{fenceCheck, func(ctx context.Context) []finding.Finding { return n.checkSwitches(ctx, p.Files) }},
-		{bindCheck, func(context.Context) []finding.Finding { return n.checkOwnPorts(p.Ports) }},
-		{systemdCheck, func(context.Context) []finding.Finding { return n.checkSystemd(n.kubernetes, n.unitErr) }},
-		{rebootsCheck, func(ctx context.Context) []finding.Finding { return checkReboots(ctx, p.root()) }},
-		{backupCheck, func(context.Context) []finding.Finding { return n.checkBackup() }},
-		{backupCheck, func(context.Context) []finding.Finding { return n.checkHostFiles(p.root()) }},
-		{daemonCheck, func(context.Context) []finding.Finding { return n.checkDaemon(n.statusErr, p.Version) }},
-	}) {
-		r.Add(found)
-	}
-	r.Failed = r.Count(finding.Fail) > 0
+		{longhorn.CheckName, func(ctx context.Context) health.Report { return longhorn.Check(ctx, p.root()) }},
+		{fenceCheck, func(ctx context.Context) health.Report { return n.checkSwitches(ctx, p.Files) }},
+		{bindCheck, func(context.Context) health.Report { return n.checkOwnPorts(p.Ports) }},
+		{systemdCheck, func(context.Context) health.Report { return n.checkSystemd(n.kubernetes, n.unitErr) }},
+		{rebootsCheck, func(ctx context.Context) health.Report { return checkReboots(ctx, p.root()) }},
+		{backupCheck, func(context.Context) health.Report { return n.checkBackup() }},
+		{backupCheck, func(context.Context) health.Report { return n.checkHostFiles(p.root()) }},
+		{daemonCheck, func(context.Context) health.Report { return n.checkDaemon(n.statusErr, p.Version) }},
+	})...)
+
+	// The daemon also has what Feed has found here earlier. Unlike that, fresh findings have no subject.
+	r.Findings = all.Where(func(c health.Condition) bool {
+		isFromFeed := c.Subject == r.Node && healthcode.Lookup(c.Code).Unit == healthcode.ChecksUnit
+		return !isFromFeed || !all.Get(c.Code, "").Fails()
+	})
 	return r
 }
 
 // inspect gathers what the checks need. If the configuration has mistakes, it stops there.
-func inspect(ctx context.Context, path string, p Probes) (n *node, mistakes []finding.Finding) {
+func inspect(ctx context.Context, path string, p Probes) (n *node, mistakes health.Report) {
 	n = &node{path: path}
 	if n.cfg, mistakes = loadConfig(path); mistakes != nil {
 		return n, mistakes
@@ -176,12 +180,11 @@ func inspect(ctx context.Context, path string, p Probes) (n *node, mistakes []fi
 }
 
 // unusable is the report for an invalid configuration.
-func unusable(name string, mistakes []finding.Finding) finding.Report {
-	rest := finding.Finding{
-		Check: configCheck, Level: finding.Warn, Do: []string{"fix it first, and run this again"},
-		Found: "nothing else was checked, because the other checks need the configuration",
-	}
-	return finding.Report{Node: name, Failed: true, Findings: append(mistakes, rest)}
+func unusable(name string, mistakes health.Report) finding.Report {
+	f := finding.Group{Check: configCheck, All: mistakes}
+	f.Unsure("fix it first, and run this again",
+		"nothing else was checked, because the other checks need the configuration")
+	return finding.Report{Node: name, Findings: f.All}
 }
 
 // ask requests what the checks need, concurrently.
@@ -205,7 +208,7 @@ func (n *node) ask(ctx context.Context, p Probes) (kubernetes map[string]probe.U
 }
 
 // checkNetwork runs the checks that connect to the other members.
-func (n *node) checkNetwork(ctx context.Context, p Probes) []finding.Finding {
+func (n *node) checkNetwork(ctx context.Context, p Probes) health.Report {
 	all := n.reachAll(ctx, p.Network)
 	found := append(n.checkMemberAddresses(ctx), n.checkPorts(all)...)
 	found = append(found, n.checkTrips(all)...)
@@ -214,11 +217,12 @@ func (n *node) checkNetwork(ctx context.Context, p Probes) []finding.Finding {
 
 // checkMemberAddresses finds addresses that resolve to the local machine everywhere, such as a
 // host's own name on Debian.
-func (n *node) checkMemberAddresses(ctx context.Context) []finding.Finding {
+func (n *node) checkMemberAddresses(ctx context.Context) health.Report {
 	f := finding.Group{Check: portsCheck}
 	if err := join.LocalNames().Members(ctx, n.cfg.Name, n.cfg.Members); err != nil {
-		f.Fail("getent hosts NAME shows a name's address; then fix `members` in "+n.path+", on both data nodes\n"+
-			"if the file has no `members`, because the addresses come from enrollment: add it with the correct addresses",
+		f.Fail(healthcode.ConfigInvalid,
+			"getent hosts NAME shows a name's address; then fix `members` in "+n.path+", on both data nodes\n"+
+				"if the file has no `members`, because the addresses come from enrollment: add it with the correct addresses",
 			"%s", strings.TrimSpace(err.Error()))
 	}
 	return f.All
@@ -226,13 +230,13 @@ func (n *node) checkMemberAddresses(ctx context.Context) []finding.Finding {
 
 // runAll runs the checks concurrently and returns their findings. A check that outlives ctx is
 // blocked in the kernel, usually on a disk. It isn't waited for and runs until the process exits.
-func runAll(ctx context.Context, checks []check) [][]finding.Finding {
-	results := make([]chan []finding.Finding, len(checks))
+func runAll(ctx context.Context, checks []check) []health.Report {
+	results := make([]chan health.Report, len(checks))
 	for i, c := range checks {
-		results[i] = make(chan []finding.Finding, 1)
+		results[i] = make(chan health.Report, 1)
 		go func() { results[i] <- c.run(ctx) }()
 	}
-	var all [][]finding.Finding
+	var all []health.Report
 	for i, c := range checks {
 		all = append(all, wait(ctx, c, results[i]))
 	}
@@ -242,7 +246,7 @@ func runAll(ctx context.Context, checks []check) [][]finding.Finding {
 // hungCheckGrace is how long a check can take to return after its context is canceled.
 const hungCheckGrace = time.Second
 
-func wait(ctx context.Context, c check, result <-chan []finding.Finding) []finding.Finding {
+func wait(ctx context.Context, c check, result <-chan health.Report) health.Report {
 	select {
 	case found := <-result:
 		return found
@@ -258,15 +262,15 @@ func wait(ctx context.Context, c check, result <-chan []finding.Finding) []findi
 	}
 }
 
-func (c check) timedOut() []finding.Finding {
+func (c check) timedOut() health.Report {
 	const retry = "uptime shows the load; if it is high, run this again later"
 	f := finding.Group{Check: c.name}
 	if c.name == bindCheck { // it uses no disk
 		f.Unsure(retry, "not checked within %v: the machine is busy", checkTimeout)
 		return f.All
 	}
-	f.Fail(retry+"\notherwise: dmesg; is a disk broken, or a network file system unavailable?",
+	f.Unsure(retry+"\notherwise: dmesg; is a disk broken, or a network file system unavailable?",
 		"timeout after %v: the machine is overloaded, or a system call is hung", checkTimeout)
-	f.All[0].Inconclusive = true
+	f.All[0].Impact = finding.Broken
 	return f.All
 }

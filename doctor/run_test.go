@@ -2,7 +2,6 @@ package doctor
 
 import (
 	"context"
-	"encoding/json"
 	"os"
 	"path/filepath"
 	"slices"
@@ -45,20 +44,15 @@ func TestRun_ReportsChecksInFixedOrder(t *testing.T) {
 	r := Run(t.Context(), n.path, fakeProbes(n))
 	var order []string
 	for _, f := range r.Findings {
-		order = append(order, f.Check)
+		order = append(order, f.Get(finding.Check))
 	}
 	want := []string{configCheck, enrollmentCheck, portsCheck, clocksCheck, conflictsCheck, diskCheck, postgresCheck,
 		vipCheck, bindCheck, systemdCheck, backupCheck, daemonCheck}
 	if got := slices.Compact(order); !slices.Equal(got, want) {
 		t.Errorf("order of the checks: %v, want %v", got, want)
 	}
-	if r.Node != "a" || r.Other != "b" || r.Cluster != "" || !r.Failed ||
-		r.Count(finding.OK)+r.Count(finding.Warn)+r.Count(finding.Fail)+r.Skipped() != len(r.Findings) {
+	if r.Node != "a" || r.Other != "b" || r.Cluster != "" || !r.Failed() {
 		t.Errorf("%+v", r)
-	}
-	b, err := json.Marshal(r.Findings[0])
-	if want := `{"check":"configuration","level":"fail","found":"`; err != nil || !strings.HasPrefix(string(b), want) {
-		t.Errorf("as JSON: %s, %v", b, err)
 	}
 }
 
@@ -70,14 +64,14 @@ func TestRun_ChecksLonghorn(t *testing.T) {
 	}
 
 	all := Run(t.Context(), n.path, p).Findings
-	found := slices.DeleteFunc(all, func(f finding.Finding) bool { return f.Check != "Longhorn" })
+	found := slices.DeleteFunc(all, func(f health.Condition) bool { return f.Get(finding.Check) != "Longhorn" })
 	doctortest.Expect(t, found, "warn can't check Longhorn")
 }
 
 func TestRun_StopsWithoutConfiguration(t *testing.T) {
 	r := Run(t.Context(), filepath.Join(t.TempDir(), "none.yaml"), Probes{})
 	doctortest.Expect(t, r.Findings, "FAIL there is no", "warn nothing else was checked // fix it first")
-	if !r.Failed {
+	if !r.Failed() {
 		t.Error("not failed")
 	}
 }
@@ -91,10 +85,13 @@ func TestRun_AbandonsHungCheck(t *testing.T) {
 		defer close(hang)
 		began := time.Now()
 		all := runAll(ctx, []check{
-			{"quick", func(context.Context) []finding.Finding { return []finding.Finding{{Found: "quick"}} }},
-			{"hanging", func(context.Context) []finding.Finding { <-hang; return nil }},
-			{"slow", func(ctx context.Context) []finding.Finding { <-ctx.Done(); return []finding.Finding{{Found: "slow"}} }},
-			{bindCheck, func(context.Context) []finding.Finding { <-hang; return nil }},
+			{"quick", func(context.Context) health.Report { return health.Report{{Status: health.OK, Summary: "quick"}} }},
+			{"hanging", func(context.Context) health.Report { <-hang; return nil }},
+			{"slow", func(ctx context.Context) health.Report {
+				<-ctx.Done()
+				return health.Report{{Status: health.OK, Summary: "slow"}}
+			}},
+			{bindCheck, func(context.Context) health.Report { <-hang; return nil }},
 		})
 		doctortest.Expect(t, slices.Concat(all...), "ok quick", "FAIL a system call is hung // dmesg", "ok slow",
 			"warn the machine is busy // uptime")
@@ -114,8 +111,8 @@ func TestRun_InitialQueriesTimeOut(t *testing.T) {
 		return nil, ErrNotRunning
 	}
 	r := Run(t.Context(), n.path, p)
-	if got := r.Findings[len(r.Findings)-1]; got.Level != finding.Fail ||
-		!strings.Contains(got.Found, "kineshim's unit is running") {
+	if got := r.Findings[len(r.Findings)-1]; finding.LevelOf(got) != finding.Fail ||
+		!strings.Contains(finding.Text(got), "kineshim's unit is running") {
 		t.Errorf("of a unit that runs and a kineshim that does not answer: %+v", got)
 	}
 	if total := askTimeout + checkTimeout + hungCheckGrace; total > 15*time.Second {
@@ -139,7 +136,7 @@ func TestRun_ShowsASubmittedProblemOnceForEachServer(t *testing.T) {
 		var got []string
 		for _, f := range Run(t.Context(), n.path, p).Findings {
 			if f.Code == healthcode.UnitDisabled {
-				got = append(got, f.Check)
+				got = append(got, f.Get(finding.Check))
 			}
 		}
 		if !slices.Equal(got, want) {

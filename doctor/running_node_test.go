@@ -4,11 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"testing"
 
 	"kineshim/doctor/doctortest"
 	"kineshim/doctor/finding"
+	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
 	"kineshim/status/checks"
 	"kineshim/status/checks/checkstest"
@@ -33,7 +33,7 @@ func TestDaemon_Findings(t *testing.T) {
 		"not armed": {running: true, spoil: func(n *node) {
 			n.status.Armed, n.status.NotArmed = false,
 				[]string{"b is unreachable"}
-		}, want: []string{"warn NOT ARMED: if a fails, the datastore becomes unavailable. [failover_not_armed]\n" +
+		}, want: []string{"warn NOT ARMED: if a fails, the datastore becomes unavailable.\n" +
 			"b is unreachable // shimctl doctor", "ok kineshim v1"}},
 		"not serving": {running: true, spoil: func(n *node) { n.status.Serving = false },
 			want: []string{"FAIL DATASTORE UNAVAILABLE // shimctl", "ok kineshim v1"}},
@@ -63,21 +63,27 @@ func TestDaemon_Findings(t *testing.T) {
 
 // Whatever a check finds, doctor shows it once.
 func TestDaemon_ShowsEveryCode(t *testing.T) {
+	const fallback = "replace the machine"
 	for _, check := range healthcode.Checks {
 		n := newNode(t)
 		n.status = runningStatus()
-		checks.Publish(n.status, healthtest.Report(check))
-		var got []finding.Finding
-		var restarts finding.Group
-		n.evaluateRestarts(&restarts)
-		for _, f := range slices.Concat(n.checkDaemon(nil, "v1"), n.checkBackup(), restarts.All) {
-			if strings.Contains(f.Found, "["+string(check.Code)+"]") {
-				got = append(got, f)
+		report := healthtest.Report(check)
+		for i, c := range report {
+			if c.Code == check.Code && c.Fails() {
+				report[i] = c.OrElse(fallback)
 			}
 		}
-		if len(got) != 1 || got[0].Level == finding.OK || check.Impact.IsOutage() && got[0].Level != finding.Fail ||
-			!slices.Contains(got[0].Do, healthtest.Remedy) {
-			t.Errorf("%s: %+v", check.Code, got)
+		checks.Publish(n.status, report)
+
+		got := n.checkDaemon(nil, "v1").Where(func(c health.Condition) bool { return c.Code == check.Code })
+		if len(got) != 1 {
+			t.Fatalf("%s: got %+v, want one finding", check.Code, got)
+		}
+		if level := finding.LevelOf(got[0]); level < finding.Warn || check.Impact.IsOutage() && level != finding.Fail {
+			t.Errorf("%s has the level %s", check.Code, level)
+		}
+		if steps := got[0].Remedy; !slices.Contains(steps, healthtest.Remedy) || !slices.Contains(steps, fallback) {
+			t.Errorf("%s has the steps %q, want the remedy and the fallback", check.Code, steps)
 		}
 	}
 }

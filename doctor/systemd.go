@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -8,6 +9,7 @@ import (
 	"kineshim/doctor/access"
 	"kineshim/doctor/finding"
 	"kineshim/doctor/probe"
+	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
 	"kineshim/internal/process/service"
 )
@@ -25,11 +27,7 @@ type serviceUser struct {
 // findServiceUser returns the unit's user or, without a unit, the owner of the data directory.
 func findServiceUser(u probe.Unit, dataDir string, files access.Files, users access.Users) serviceUser {
 	if u.Installed() {
-		name := u["User"]
-		if name == "" {
-			name = "root"
-		}
-		if found, err := users.ByName(name); err == nil {
+		if found, err := users.ByName(cmp.Or(u["User"], "root")); err == nil {
 			found.ReadsAll = u.Has("cap_dac_read_search")
 			return serviceUser{found, true}
 		}
@@ -45,39 +43,41 @@ func findServiceUser(u probe.Unit, dataDir string, files access.Files, users acc
 
 // checkSystemd checks kineshim's unit, and the order of Kubernetes's units. unitErr is why the
 // units aren't known.
-func (n *node) checkSystemd(kubernetes map[string]probe.Unit, unitErr error) []finding.Finding {
+func (n *node) checkSystemd(kubernetes map[string]probe.Unit, unitErr error) health.Report {
 	f := finding.Group{Check: systemdCheck}
 	if unitErr != nil {
 		f.Unsure("let this machine's service manager start kineshim, and restart it whenever it stops",
 			"can't check kineshim's unit: %v", unitErr)
 		return f.All
 	}
+
+	const notAtBoot = "%s is %s: kineshim doesn't start at boot"
 	u := n.unit
 	switch {
 	case !u.Installed():
-		f.Warn("install the package, or: install -m 0644 deploy/systemd/kineshim.* /etc/systemd/system/ && "+
-			"systemctl daemon-reload && systemctl enable kineshim",
+		f.Warn(healthcode.UnitMisconfigured,
+			"install the package, or: install -m 0644 deploy/systemd/kineshim.* /etc/systemd/system/ && "+
+				"systemctl daemon-reload && systemctl enable kineshim",
 			"there is no unit %s (%s): kineshim doesn't start at boot", ourUnit, orNothing(u["LoadState"]))
 		return f.All
-	case u["UnitFileState"] != "enabled":
-		f.Warn("systemctl enable kineshim", "%s is %s: kineshim doesn't start at boot", ourUnit,
-			orNothing(u["UnitFileState"]))
-		if u.Disabled() {
-			f.Violates(healthcode.UnitDisabled)
-		}
+	case u.Disabled():
+		f.Warn(healthcode.UnitDisabled, "systemctl enable kineshim", notAtBoot, ourUnit, u["UnitFileState"])
+	case u["UnitFileState"] != "enabled": // such as a generated unit, which may start after all
+		f.Warn(healthcode.UnitMisconfigured, "systemctl enable kineshim", notAtBoot, ourUnit, orNothing(u["UnitFileState"]))
 	case u["ActiveState"] == "failed" || u["SubState"] == "auto-restart":
-		f.Fail("journalctl -u kineshim -n 50", "%s keeps failing (%s, %s, result %s)", ourUnit,
-			u["ActiveState"], u["SubState"], orNothing(u["Result"]))
+		f.Fail(healthcode.KineshimNotRunning, "journalctl -u kineshim -n 50",
+			"%s keeps failing (%s, %s, result %s)", ourUnit, u["ActiveState"], u["SubState"], orNothing(u["Result"]))
 	default:
 		f.OK("%s is enabled: kineshim starts at boot; now it is %s (%s)", ourUnit, orNothing(u["ActiveState"]),
 			orNothing(u["SubState"]))
 	}
 	if u["NeedDaemonReload"] == "yes" {
-		f.Warn("systemctl daemon-reload", "%s has changed since systemd read it: %s", ourUnit, u["FragmentPath"])
+		f.Warn(healthcode.UnitMisconfigured, "systemctl daemon-reload",
+			"%s has changed since systemd read it: %s", ourUnit, u["FragmentPath"])
 	}
 	for _, dir := range n.writtenDirs() {
 		if !service.NewSandbox(u).MayWrite(dir) {
-			f.Fail(service.AllowWriteCommand(ourUnit, dir),
+			f.Fail(healthcode.UnitMisconfigured, service.AllowWriteCommand(ourUnit, dir),
 				"the unit does not let kineshim write to %s (ProtectSystem=, ProtectHome=)", dir)
 		}
 	}
@@ -85,8 +85,7 @@ func (n *node) checkSystemd(kubernetes map[string]probe.Unit, unitErr error) []f
 	for _, name := range service.KubernetesUnits {
 		checkOrder(&f, name, kubernetes[name])
 		if u := kubernetes[name]; u.Running() && u.Disabled() {
-			f.Warn("systemctl enable "+name, "%s is running, but doesn't start at boot", name)
-			f.Violates(healthcode.UnitDisabled)
+			f.Warn(healthcode.UnitDisabled, "systemctl enable "+name, "%s is running, but doesn't start at boot", name)
 		}
 	}
 	return f.All
@@ -117,7 +116,8 @@ func checkOrder(f *finding.Group, name string, u probe.Unit) {
 		f.OK("%s starts after kineshim", name)
 		return
 	}
-	f.Warn("systemctl edit "+strings.TrimSuffix(name, ".service")+", and add: [Unit] and below it After=kineshim.service",
+	f.Warn(healthcode.UnitMisconfigured,
+		"systemctl edit "+strings.TrimSuffix(name, ".service")+", and add: [Unit] and below it After=kineshim.service",
 		"%s doesn't start after kineshim, so it fails and restarts until its datastore is ready", name)
 }
 
@@ -129,17 +129,13 @@ func (n *node) checkPrivilegedPorts(f *finding.Group) {
 		return
 	}
 	for _, l := range n.listeners() {
-		if l.port() < first && l.port() > 0 {
-			f.Fail("systemctl edit kineshim, and add: [Service] and below it AmbientCapabilities=CAP_NET_BIND_SERVICE and "+
-				"CapabilityBoundingSet=CAP_NET_BIND_SERVICE",
+		if port := portNumber(l.Address); port < first && port > 0 {
+			f.Fail(healthcode.UnitMisconfigured,
+				"systemctl edit kineshim, and add: [Service] and below it AmbientCapabilities=CAP_NET_BIND_SERVICE and "+
+					"CapabilityBoundingSet=CAP_NET_BIND_SERVICE",
 				"%s: the service's user is not allowed to listen on %s: the port is below %d", l.Key, l.Address, first)
 		}
 	}
 }
 
-func orNothing(s string) string {
-	if s == "" {
-		return "unknown"
-	}
-	return s
-}
+func orNothing(s string) string { return cmp.Or(s, "unknown") }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"kineshim/doctor/finding"
@@ -40,13 +39,13 @@ var needs = []need{
 		healthcode.K3sCannotStart:     "k3s on %s would fail at its next start.",
 	}},
 	{
-		run: func(n *node, _ context.Context, _ Probes) []finding.Finding {
+		run: func(n *node, _ context.Context, _ Probes) health.Report {
 			return n.checkSystemd(n.kubernetes, n.unitErr)
 		},
 		summaries: map[health.Code]string{healthcode.UnitDisabled: "A service on %s wouldn't start after a power cut."},
 	},
 	{
-		run:     func(n *node, _ context.Context, p Probes) []finding.Finding { return n.checkExpiry(p.root()) },
+		run:     func(n *node, _ context.Context, p Probes) health.Report { return n.checkExpiry(p.root()) },
 		sparing: true,
 		summaries: map[health.Code]string{
 			healthcode.RenewalDue:            "A certificate on %s must be renewed soon.",
@@ -55,10 +54,10 @@ var needs = []need{
 	},
 }
 
-type nodeCheck func(n *node, ctx context.Context, p Probes) []finding.Finding
+type nodeCheck func(n *node, ctx context.Context, p Probes) health.Report
 
-func ofKubernetes(check func(kubecheck.Server, context.Context) []finding.Finding) nodeCheck {
-	return func(n *node, ctx context.Context, p Probes) []finding.Finding { return check(n.kubeServer(p), ctx) }
+func ofKubernetes(check func(kubecheck.Server, context.Context) health.Report) nodeCheck {
+	return func(n *node, ctx context.Context, p Probes) health.Report { return check(n.kubeServer(p), ctx) }
 }
 
 // Feed runs the checks whose results belong in the health report.
@@ -109,7 +108,7 @@ func (f *Feed) inspect(ctx context.Context) (*node, error) {
 
 	n, mistakes := inspect(ctx, f.path, f.probes)
 	if mistakes != nil {
-		return nil, fmt.Errorf("nothing was checked: %s", mistakes[0].Found)
+		return nil, fmt.Errorf("nothing was checked: %s", finding.Text(mistakes[0]))
 	}
 	return n, nil
 }
@@ -129,7 +128,7 @@ func (f *Feed) round(ctx context.Context, _ *rootjob.Daemon) (ready health.Repor
 
 	var checks []check
 	for _, a := range f.pending {
-		checks = append(checks, check{run: func(ctx context.Context) []finding.Finding { return a.run(n, ctx, f.probes) }})
+		checks = append(checks, check{run: func(ctx context.Context) health.Report { return a.run(n, ctx, f.probes) }})
 	}
 	for i, found := range runAll(ctx, checks) {
 		a := f.pending[i]
@@ -140,29 +139,27 @@ func (f *Feed) round(ctx context.Context, _ *rootjob.Daemon) (ready health.Repor
 	return ready, len(f.pending) == 0, nil
 }
 
-func (n need) conditions(self string, found []finding.Finding) (all health.Report) {
+// conditions returns one condition for each of the need's codes. Findings with other codes aren't submitted.
+func (n need) conditions(self string, found health.Report) (all health.Report) {
+	doubts := found.Where(health.Condition.IsDoubtful)
 	for code, summary := range n.summaries {
-		all = append(all, conditionOf(health.Fail(code, self, nil).Say(summary, self), found))
+		c := health.Fail(code, self, nil).Say(summary, self)
+		for _, f := range found.Where(func(f health.Condition) bool { return f.Code == code }) {
+			c = c.Because(prefixed(self+": ", finding.Lines(f))...).Do(prefixed("on "+self+": ", f.Remedy)...)
+		}
+
+		if len(c.Details) == 0 && len(doubts) > 0 {
+			all = append(all, health.Unsure(code, self, nil).Say("%s", finding.Text(doubts[0])))
+		} else {
+			all = append(all, c.PassIfEmpty())
+		}
 	}
 	return all
 }
 
-// conditionOf completes a failure from the findings with its code. Without any, it is a pass or unknown.
-func conditionOf(c health.Condition, found []finding.Finding) health.Condition {
-	for _, f := range found {
-		if f.Code != c.Code {
-			continue
-		}
-		for line := range strings.SplitSeq(f.Found, "\n") {
-			c = c.Because(c.Subject + ": " + line)
-		}
-		for _, step := range f.Do {
-			c = c.Do("on " + c.Subject + ": " + step)
-		}
+func prefixed(prefix string, lines []string) (all []string) {
+	for _, line := range lines {
+		all = append(all, prefix+line)
 	}
-	doubt := slices.IndexFunc(found, func(f finding.Finding) bool { return f.Inconclusive })
-	if len(c.Details) == 0 && doubt >= 0 {
-		return health.Unsure(c.Code, c.Subject, nil).Say("%s", found[doubt].Found)
-	}
-	return c.PassIfEmpty()
+	return all
 }

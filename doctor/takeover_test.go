@@ -6,7 +6,10 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/google/go-cmp/cmp"
+
 	"kineshim/doctor/doctortest"
+	"kineshim/doctor/finding"
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
 )
@@ -71,6 +74,28 @@ func TestFeed_SubmitsOnlyWhatIsConfirmed(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestNeed_SubmitsOnlyItsOwnCodes(t *testing.T) {
+	n := need{summaries: map[health.Code]string{healthcode.UnitDisabled: "It is disabled on %s."}}
+	var f finding.Group
+	expect := func(want health.Condition) {
+		t.Helper()
+		if d := cmp.Diff(health.Report{want}, n.conditions("a", f.All)); d != "" {
+			t.Error(d)
+		}
+	}
+
+	f.Skip("not tested")
+	f.Fail(healthcode.UnitMisconfigured, "edit it", "it is wrong")
+	expect(health.Pass(healthcode.UnitDisabled, "a"))
+
+	f.Unsure("retry", "no answer")
+	expect(health.Unsure(healthcode.UnitDisabled, "a", nil).Say("no answer"))
+
+	f.Warn(healthcode.UnitDisabled, "enable it\nstart it", "one\ntwo")
+	expect(health.Fail(healthcode.UnitDisabled, "a", nil).Say("It is disabled on a.").
+		Because("a: one", "a: two").Do("on a: enable it", "on a: start it"))
 }
 
 func TestCheckOtherSwitch_LeavesItAloneDuringAFailover(t *testing.T) {

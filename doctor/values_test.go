@@ -8,6 +8,7 @@ import (
 
 	"kineshim/doctor/doctortest"
 	"kineshim/doctor/finding"
+	"kineshim/internal/health"
 )
 
 func TestRun_ReportsWhatCheckRefusesAndContinues(t *testing.T) {
@@ -22,12 +23,14 @@ func TestRun_ReportsWhatCheckRefusesAndContinues(t *testing.T) {
 		"1.024 is read as 1", "accept_plain_text: has no value", "is neither an IP address", "alarms.command: ",
 		"192.168.1.99 is not an address of this machine", "is the broadcast address",
 	} {
-		others := func(f finding.Finding) bool { return f.Level != finding.Fail || !strings.Contains(f.Found, want) }
+		others := func(f health.Condition) bool {
+			return finding.LevelOf(f) != finding.Fail || !strings.Contains(finding.Text(f), want)
+		}
 		if found := slices.DeleteFunc(slices.Clone(r.Findings), others); len(found) != 1 {
 			t.Errorf("%q: want one failure, got %v", want, found)
 		}
 	}
-	if !slices.ContainsFunc(r.Findings, func(f finding.Finding) bool { return f.Check == diskCheck }) {
+	if !slices.ContainsFunc(r.Findings, func(f health.Condition) bool { return f.Get(finding.Check) == diskCheck }) {
 		t.Error("the other checks didn't run")
 	}
 }

@@ -13,6 +13,8 @@ import (
 	"kineshim/doctor/finding"
 	"kineshim/doctor/kubecheck"
 	"kineshim/internal/config"
+	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/netio/hostcache"
 	"kineshim/proto"
 	"kineshim/vip"
@@ -22,7 +24,7 @@ const vipCheck = kubecheck.VIPCheck
 
 // checkVIPs checks each virtual address, and whether kineshim can move addresses. It probes the
 // network concurrently.
-func (n *node) checkVIPs(ctx context.Context, host vip.Host) []finding.Finding {
+func (n *node) checkVIPs(ctx context.Context, host vip.Host) health.Report {
 	if len(n.cfg.VIPs) == 0 {
 		return nil
 	}
@@ -48,7 +50,7 @@ func (n *node) checkVIP(ctx context.Context, f *finding.Group, host vip.Host, v 
 	}
 	p, err := v.Prefix()
 	if err != nil { // Validate has rejected it
-		f.Fail("fix it", "%v", err)
+		f.Fail(healthcode.ConfigInvalid, "fix it", "%v", err)
 		return
 	}
 	if config.CheckHostAddress(p) != nil {
@@ -57,7 +59,7 @@ func (n *node) checkVIP(ctx context.Context, f *finding.Group, host vip.Host, v 
 	wanted := vip.VIP{Address: p, Interface: v.Interface}
 	// Inspect returns the other errors too.
 	if err := vip.Check(host, wanted, config.CheckHostAddress); errors.Is(err, vip.ErrReserved) {
-		f.Fail("fix the address in vips, on both servers", "%v", err)
+		f.Fail(healthcode.ConfigInvalid, "fix the address in vips, on both servers", "%v", err)
 		return
 	}
 	s, err := vip.Inspect(ctx, host, wanted, n.memberAddresses()...)
@@ -69,31 +71,35 @@ func (n *node) checkVIP(ctx context.Context, f *finding.Group, host vip.Host, v 
 	case errors.Is(err, vip.ErrNoInterface) && link != "":
 		failNoCarrier(f, addr, link)
 	case errors.Is(err, vip.ErrNoInterface):
-		f.Fail("set vips.interface, or fix the address; to list this machine's addresses: ip -brief address", "%v", err)
+		f.Fail(healthcode.AddressTrouble,
+			"set vips.interface, or fix the address; to list this machine's addresses: ip -brief address", "%v", err)
 	case errors.Is(err, vip.ErrNotOurs):
-		f.Fail("remove it from the machine's network configuration or from keepalived; then: "+removalOf(p.Addr(),
-			host), "%v", err)
+		f.Fail(healthcode.AddressTrouble,
+			"remove it from the machine's network configuration or from keepalived; then: "+removalOf(p.Addr(), host),
+			"%v", err)
 	case s.Held:
 		f.OK("%s is on %s here: this node holds it", addr, s.Place.Interface)
 	case errors.Is(err, vip.ErrNotPermitted):
-		f.Warn("run it as root: sudo shimctl doctor", "%s would be on %s; can't check whether another host has it: %v",
+		f.Unsure("run it as root: sudo shimctl doctor", "%s would be on %s; can't check whether another host has it: %v",
 			addr, s.Place.Interface, err)
 	case err != nil:
-		f.Fail("ip address show", "%s: checking whether another host has it failed: %v", addr, err)
+		f.Fail(healthcode.AddressTrouble, "ip address show", "%s: checking whether another host has it failed: %v", addr, err)
 	case !s.Up:
 		failNoCarrier(f, addr, s.Place.Interface)
 	default:
 		n.evaluateClaims(f, addr, s)
 	}
 	if err == nil && !s.Subnet && !s.Held {
-		f.Warn("set vips.interface to one that has its subnet, or make sure that hosts on that network have a route to it",
+		f.Warn(healthcode.AddressTrouble,
+			"set vips.interface to one that has its subnet, or make sure that hosts on that network have a route to it",
 			"%s is not in any subnet of %s, the configured interface: other hosts need a route to reach it",
 			addr, s.Place.Interface)
 	}
 }
 
 func failNoCarrier(f *finding.Group, addr, link string) {
-	f.Fail("ip link show "+link+"; is the cable plugged in?", "%s would be on %s, which has no carrier", addr, link)
+	f.Fail(healthcode.AddressTrouble, "ip link show "+link+"; is the cable plugged in?",
+		"%s would be on %s, which has no carrier", addr, link)
 }
 
 // ownVIP returns what this node's daemon reports about the address; nil if it reports nothing.
@@ -129,21 +135,19 @@ func (n *node) evaluateClaims(f *finding.Group, addr string, s vip.Inspection) {
 	other := n.other()
 	macs, known := n.otherMACs(addr)
 	foreign := slices.DeleteFunc(slices.Clone(s.Claims), func(mac string) bool { return slices.Contains(macs, mac) })
-	own := n.ownVIP(addr)
 
 	switch {
-	case len(s.Claims) == 0 && own.GetUnanswered():
-		f.Warn("allow it and ARP probes for both servers, in the hypervisor's IP filter or on the switch",
-			"%s: %s", addr, own.GetProblem())
+	case len(s.Claims) == 0 && n.ownVIP(addr).GetUnanswered(): // the daemon reports that
 	case len(s.Claims) == 0:
 		f.OK("%s would be on %s, and no other host uses it", addr, s.Place.Interface)
 	case len(foreign) == 0:
 		f.OK("%s would be on %s; %s has it (%s)", addr, s.Place.Interface, other, strings.Join(s.Claims, ", "))
 	case known:
-		f.Fail("find that host by its MAC address, on the switch or with ip neigh, and give it another address",
+		f.Fail(healthcode.AddressTrouble,
+			"find that host by its MAC address, on the switch or with ip neigh, and give it another address",
 			"%s belongs to another host: %s answers for it, which is not %s", addr, strings.Join(foreign, ", "), other)
 	default:
-		f.Warn(fmt.Sprintf("on %s: ip -brief link: if none of its interfaces has that MAC address, "+
+		f.Unsure(fmt.Sprintf("on %s: ip -brief link: if none of its interfaces has that MAC address, "+
 			"find the host that has it, and give it another address", other),
 			"%s answers for %s: this may be %s as the primary, but that can't be checked from here",
 			strings.Join(foreign, ", "), addr, other)
@@ -180,8 +184,9 @@ func (n *node) checkCapabilities(f *finding.Group) {
 		}
 	}
 	if missing != nil {
-		f.Fail("systemctl edit kineshim, and add: [Service] and below it AmbientCapabilities=CAP_NET_ADMIN CAP_NET_RAW and "+
-			"CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_RAW",
+		f.Fail(healthcode.UnitMisconfigured,
+			"systemctl edit kineshim, and add: [Service] and below it AmbientCapabilities=CAP_NET_ADMIN CAP_NET_RAW and "+
+				"CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_RAW",
 			"%s does not grant kineshim %s, which it needs to move addresses", ourUnit, strings.Join(missing, " and "))
 		return
 	}

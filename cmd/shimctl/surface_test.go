@@ -16,6 +16,7 @@ import (
 	. "kineshim/cmd/shimctl/internal/clitest"
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/doctor/finding"
+	"kineshim/internal/health/healthcode"
 	"kineshim/proto"
 	"kineshim/testkit/surface"
 )
@@ -93,8 +94,9 @@ func jsonOutput(t *testing.T) (items []string) {
 	// The manual shows nothing of the state that servers exchange. surface.Wire has its fields.
 	items = slices.DeleteFunc(items, func(item string) bool { return strings.Contains(item, " nodes[].state.") })
 
-	report := finding.Report{Node: "a", Cluster: "c-7f3a", Other: "b", Failed: true, Findings: []finding.Finding{
-		{Check: "ports", Level: finding.Fail, Found: "timeout", Do: []string{"open the port"}}}}
+	found := finding.Group{Check: "ports"}
+	found.Fail(healthcode.MemberUnreachable, "open the port", "timeout")
+	report := finding.Report{Node: "a", Cluster: "c-7f3a", Other: "b", Findings: found.All}
 	var out bytes.Buffer
 	_ = doctorcmd.ShowReport(&out, report, doctorcmd.Display{Format: command.JSON}) // the error is the exit code
 	return append(items, surface.Document(t, "doctor -o json", out.String())...)

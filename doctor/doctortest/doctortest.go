@@ -2,6 +2,7 @@
 package doctortest
 
 import (
+	"fmt"
 	"io/fs"
 	"os"
 	"strings"
@@ -9,11 +10,13 @@ import (
 
 	"kineshim/doctor/access"
 	"kineshim/doctor/finding"
+	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 // Expect compares findings, in order, with patterns such as "FAIL part of the finding // part of
 // the remedy". The remedy may be omitted for an ok finding.
-func Expect(t *testing.T, got []finding.Finding, want ...string) {
+func Expect(t *testing.T, got health.Report, want ...string) {
 	t.Helper()
 	for i, w := range want {
 		if i >= len(got) {
@@ -23,16 +26,23 @@ func Expect(t *testing.T, got []finding.Finding, want ...string) {
 		level, rest, _ := strings.Cut(w, " ")
 		found, do, _ := strings.Cut(rest, " // ")
 		g := got[i]
-		if g.Outcome() != level || !strings.Contains(g.Found, found) || !strings.Contains(strings.Join(g.Do, "\n"), do) {
-			t.Errorf("got  %s %s // %s\nwant %s", g.Outcome(), g.Found, strings.Join(g.Do, "\n"), w)
+		hasWords := strings.Contains(finding.Text(g), found) && strings.Contains(strings.Join(g.Remedy, "\n"), do)
+		if finding.LevelOf(g).String() != level || !hasWords {
+			t.Errorf("got  %s\nwant %s", describe(g), w)
 		}
-		if (g.Level == finding.OK) != (g.Do == nil) {
-			t.Errorf("%s %s: to do: %q", g.Level, g.Found, g.Do)
+
+		isProblem := finding.LevelOf(g) >= finding.Warn
+		if isProblem != (g.Remedy != nil) || isProblem != healthcode.IsKnown(g.Code) {
+			t.Errorf("%s [%s]: every problem, and nothing else, must have a remedy and a known code", describe(g), g.Code)
 		}
 	}
 	for _, g := range got[min(len(want), len(got)):] {
-		t.Errorf("unexpected: %s %s // %s", g.Level, g.Found, strings.Join(g.Do, "\n"))
+		t.Errorf("unexpected: %s", describe(g))
 	}
+}
+
+func describe(c health.Condition) string {
+	return fmt.Sprintf("%s %s // %s", finding.LevelOf(c), finding.Text(c), strings.Join(c.Remedy, "\n"))
 }
 
 // Files maps paths to owners and modes; unlisted files don't exist. Unlisted directories belong

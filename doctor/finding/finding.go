@@ -1,135 +1,108 @@
-// Package finding has the results of doctor's checks, and collects them into a report.
-//
-// A finding is OK; Warn, which should be improved although the node works; or Fail, which doesn't
-// work, or won't when it is needed.
+// Package finding collects the results of doctor's checks. Each finding is a health.Condition.
 package finding
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
-// Level is a finding's severity.
+// Check is the group of checks that a finding belongs to.
+const Check health.Field[string] = "check"
+
+// Broken is the impact of what doesn't work, or won't when it is needed. No health report has it.
+const Broken health.Impact = "broken"
+
+// Level is how doctor rates a finding. Warn should be improved, although the server works.
 type Level int
 
-// The levels; see the package documentation.
 const (
 	OK Level = iota
+	Skip
 	Warn
 	Fail
 )
 
 // String returns the level as text for operators.
-func (l Level) String() string { return [...]string{"ok", "warn", "FAIL"}[l] }
+func (l Level) String() string { return [...]string{"ok", "skip", "warn", "FAIL"}[l] }
 
-// MarshalText returns the level for programs: ok, warn or fail.
-func (l Level) MarshalText() ([]byte, error) { return []byte(strings.ToLower(l.String())), nil }
-
-// Finding is the result of one check.
-type Finding struct {
-	// Check is the group of checks.
-	Check string `json:"check"`
-	Level Level  `json:"level"`
-	// Found describes the result. It may have several lines.
-	Found string `json:"found"`
-	// Do is what to do, with one step or command per element; nil if the level is OK.
-	Do []string `json:"do,omitempty"`
-	// Code is the condition that it makes fail in the health report; "": none.
-	Code health.Code `json:"code,omitempty"`
-	// Skipped means that nothing was tested, for a reason that needs no action. Its level is OK.
-	Skipped bool `json:"skipped,omitempty"`
-	// Inconclusive means that the check could not be completed.
-	Inconclusive bool `json:"-"`
-	// SubmittedBy is the server on which doctor.Feed found it earlier; "" for any other finding.
-	SubmittedBy string `json:"-"`
+// MarshalText returns the level for programs, whose released values don't include skip.
+func (l Level) MarshalText() ([]byte, error) {
+	return []byte([...]string{"ok", "ok", "warn", "fail"}[l]), nil
 }
 
-// Outcome returns the word for operators: that of the level, or "skip".
-func (f Finding) Outcome() string {
-	if f.Skipped {
-		return "skip"
+// LevelOf rates a finding.
+func LevelOf(c health.Condition) Level {
+	switch {
+	case c.Status == health.OK:
+		return OK
+	case c.Status == health.Unknown && c.Unsupported:
+		return Skip
+	case c.Impact == Broken || c.Impact.IsOutage():
+		return Fail
 	}
-	return f.Level.String()
+	return Warn
 }
+
+// Lines returns what was found: the summary, and then the details.
+func Lines(c health.Condition) []string { return append([]string{c.Summary}, c.Details...) }
+
+// Text returns the Lines as one text.
+func Text(c health.Condition) string { return strings.Join(Lines(c), "\n") }
 
 // Report has the findings of all checks, in order.
 type Report struct {
 	// Node is this node's name, Cluster its cluster's, and Other that of the other data node; "" if
 	// not known.
-	Node    string `json:"node"`
-	Cluster string `json:"cluster"`
-	Other   string `json:"other"`
-	// Failed means that there is a finding with the level Fail.
-	Failed   bool      `json:"failed"`
-	Findings []Finding `json:"findings"`
+	Node, Cluster, Other string
+	Findings             health.Report
 }
 
-// Add appends findings, except for doctor.Feed's earlier results that this run has found again.
-func (r *Report) Add(found []Finding) {
-	for _, f := range found {
-		foundAgain := func(o Finding) bool { return o.Code == f.Code && o.SubmittedBy == "" }
-		if f.SubmittedBy != r.Node || !slices.ContainsFunc(r.Findings, foundAgain) {
-			r.Findings = append(r.Findings, f)
-		}
-	}
+// Count returns the number of findings with the level.
+func (r Report) Count(l Level) int {
+	return len(r.Findings.Where(func(c health.Condition) bool { return LevelOf(c) == l }))
 }
 
-// Count returns the number of findings with the level, except for those that were skipped.
-func (r *Report) Count(l Level) int {
-	return r.countWhere(func(f Finding) bool { return f.Level == l && !f.Skipped })
-}
+// Failed reports whether any finding has the level Fail.
+func (r Report) Failed() bool { return r.Count(Fail) > 0 }
 
-// Skipped returns the number of findings that tested nothing.
-func (r *Report) Skipped() int { return r.countWhere(func(f Finding) bool { return f.Skipped }) }
-
-func (r *Report) countWhere(matches func(Finding) bool) int {
-	n := 0
-	for _, f := range r.Findings {
-		if matches(f) {
-			n++
-		}
-	}
-	return n
-}
-
-// Group collects the results of one group of checks.
+// Group collects the findings of one group of checks.
 type Group struct {
 	Check string
-	All   []Finding
+	All   health.Report
 }
 
 // OK adds a finding that needs no action.
-func (g *Group) OK(format string, args ...any) { g.Add(OK, "", format, args...) }
+func (g *Group) OK(format string, args ...any) { g.add(health.Pass("", ""), format, args...) }
 
-// Skip adds that something wasn't tested, and why.
-func (g *Group) Skip(format string, args ...any) {
-	g.OK(format, args...)
-	g.All[len(g.All)-1].Skipped = true
+// Skip adds that something wasn't tested, for a reason that needs no action.
+func (g *Group) Skip(format string, args ...any) { g.add(health.NotSupported("", ""), format, args...) }
+
+// Warn adds a warning. do has one step per line.
+//
+// Under a code of healthcode.ChecksUnit, doctor.Feed may submit it to the health report, where it raises alarms.
+func (g *Group) Warn(code health.Code, do, format string, args ...any) {
+	g.add(problem(code, health.Failing, health.Attention, do), format, args...)
 }
-
-// Warn adds a warning. It takes what to do first, with one step per line.
-func (g *Group) Warn(do, format string, args ...any) { g.Add(Warn, do, format, args...) }
 
 // Fail adds a failure, with the arguments of Warn.
-func (g *Group) Fail(do, format string, args ...any) { g.Add(Fail, do, format, args...) }
-
-// Add adds a finding of any level.
-func (g *Group) Add(l Level, do, format string, args ...any) {
-	f := Finding{Check: g.Check, Level: l, Found: fmt.Sprintf(format, args...)}
-	if do != "" {
-		f.Do = strings.Split(do, "\n")
-	}
-	g.All = append(g.All, f)
+func (g *Group) Fail(code health.Code, do, format string, args ...any) {
+	g.add(problem(code, health.Failing, Broken, do), format, args...)
 }
 
-// Violates gives the last finding a code.
-func (g *Group) Violates(code health.Code) { g.All[len(g.All)-1].Code = code }
-
-// Unsure adds a warning that the check could not be completed.
+// Unsure adds a warning that the check could not be completed. doctor.Feed then submits no pass for that check.
 func (g *Group) Unsure(do, format string, args ...any) {
-	g.Warn(do, format, args...)
-	g.All[len(g.All)-1].Inconclusive = true
+	g.add(problem(healthcode.CheckIncomplete, health.Unknown, health.Attention, do), format, args...)
+}
+
+func problem(code health.Code, status health.Status, impact health.Impact, do string) health.Condition {
+	return health.Condition{Code: code, Status: status, Impact: impact}.Do(strings.Split(do, "\n")...)
+}
+
+func (g *Group) add(c health.Condition, format string, args ...any) {
+	lines := strings.Split(fmt.Sprintf(format, args...), "\n")
+	c.Summary, c.Details = lines[0], lines[1:]
+	g.All = append(g.All, c.With(Check, g.Check))
 }

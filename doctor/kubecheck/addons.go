@@ -6,6 +6,7 @@ import (
 	"io/fs"
 
 	"kineshim/doctor/finding"
+	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
 	"kineshim/k3s/k3sconfig"
 	"kineshim/k3s/k3smove"
@@ -17,7 +18,7 @@ import (
 )
 
 // CheckAddons checks that k3s's CoreDNS and Traefik survive the loss of a server.
-func (s Server) CheckAddons(ctx context.Context) []finding.Finding {
+func (s Server) CheckAddons(ctx context.Context) health.Report {
 	if k, err := k3sconfig.Inspect(s.Root); err == nil && k3ssetup.RunsNoPods(k) {
 		return nil
 	}
@@ -33,8 +34,7 @@ func (s Server) CheckAddons(ctx context.Context) []finding.Finding {
 		problems, err = addons.Check(ctx, client)
 	}
 	for _, p := range problems {
-		f.Warn(p.Remedy, "%s", p.Found)
-		f.Violates(healthcode.AddonsNotSpread)
+		f.Warn(healthcode.AddonsNotSpread, p.Remedy, "%s", p.Found)
 	}
 	if err != nil {
 		f.Unsure("systemctl status k3s, and run this again when it is ready", "can't check CoreDNS and Traefik: %v", err)
@@ -53,13 +53,13 @@ func checkFailurePolicy(ctx context.Context, f *finding.Group, client *kube.Clie
 	if err != nil {
 		f.Unsure("run this again", "can't check Traefik's failurePolicy: %v", err)
 	} else if problem != nil {
-		f.Warn(problem.Remedy, "%s", problem.Found)
+		f.Warn(healthcode.IngressMisconfigured, problem.Remedy, "%s", problem.Found)
 	}
 }
 
 // CheckAddonsIfPodsMove is CheckAddons for the health report, which promises nothing about pods unless an
 // operator has enabled moving them.
-func (s Server) CheckAddonsIfPodsMove(ctx context.Context) []finding.Finding {
+func (s Server) CheckAddonsIfPodsMove(ctx context.Context) health.Report {
 	if !s.storesK3s() {
 		return nil
 	}

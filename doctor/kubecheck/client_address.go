@@ -11,6 +11,8 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"kineshim/doctor/finding"
+	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/k3s/k3sconfig"
 	"kineshim/workloads/kube"
 	"kineshim/workloads/kubeconfig"
@@ -28,7 +30,7 @@ var systemServices = kube.Resource{API: "/api/v1", Plural: "services", Namespace
 
 // CheckClientAddress checks the manual's recipe with which Traefik sees its clients' addresses. It
 // has no findings in a cluster that doesn't use the recipe.
-func (s Server) CheckClientAddress(ctx context.Context) []finding.Finding {
+func (s Server) CheckClientAddress(ctx context.Context) health.Report {
 	if len(s.Config.VIPs) == 0 {
 		return nil
 	}
@@ -66,14 +68,16 @@ func (s Server) checkVIPService(ctx context.Context, f *finding.Group, client *k
 	isVIP := func(i core.LoadBalancerIngress) bool { return slices.Contains(vips, i.IP) }
 	switch {
 	case len(servers) > 0:
-		f.Warn("disable ServiceLB on both servers, and write the status again: see "+clientAddressRecipe,
+		f.Warn(healthcode.IngressMisconfigured,
+			"disable ServiceLB on both servers, and write the status again: see "+clientAddressRecipe,
 			"ServiceLB is enabled on %s, and empties the status of the Service %s. Traefik then sees all "+
 				"requests come from the pod network, so an allowlist with 10.0.0.0/8 admits everyone",
 			strings.Join(servers, " and "), vipService)
 	case len(vips) == 0:
-		f.Warn("set its spec.ipFamilies", "the Service %s and the virtual address differ in IP family", vipService)
+		f.Warn(healthcode.IngressMisconfigured, "set its spec.ipFamilies",
+			"the Service %s and the virtual address differ in IP family", vipService)
 	case !slices.ContainsFunc(service.Status.LoadBalancer.Ingress, isVIP):
-		f.Warn(fmt.Sprintf(writeStatus, vips[0]),
+		f.Warn(healthcode.IngressMisconfigured, fmt.Sprintf(writeStatus, vips[0]),
 			"the status of the Service %s lacks the virtual address, so it gets no requests there", vipService)
 	default:
 		f.OK("the Service %s has the virtual address, and ServiceLB is disabled", vipService)

@@ -12,6 +12,8 @@ import (
 
 	"kineshim/doctor/access"
 	"kineshim/doctor/finding"
+	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/pki/clientcerts"
 	"kineshim/internal/process/service"
 )
@@ -22,7 +24,7 @@ const (
 )
 
 // CheckK0s checks that k0s's API server can read its certificate, if its configuration names it.
-func (s Server) CheckK0s(ctx context.Context, users access.Users) []finding.Finding {
+func (s Server) CheckK0s(ctx context.Context, users access.Users) health.Report {
 	dir := clientcerts.In(s.Config.DataDir)
 	text, readErr := os.ReadFile(filepath.Join(s.Root, k0sConfig))
 	u, userErr := users.ByName(k0sUser)
@@ -36,12 +38,12 @@ func (s Server) CheckK0s(ctx context.Context, users access.Users) []finding.Find
 	var refused *exec.ExitError
 	switch err := read.Run(); {
 	case errors.As(err, &refused):
-		f.Fail(fmt.Sprintf("cd %s\nsetfacl -m u:%[2]s:x . clients\n"+
+		f.Fail(healthcode.PermissionsWrong, fmt.Sprintf("cd %s\nsetfacl -m u:%[2]s:x . clients\n"+
 			"setfacl -m u:%[2]s:r clients/ca.crt clients/k3s.crt clients/k3s.key",
 			service.ShellQuote(s.Config.DataDir), k0sUser),
 			"k0s's API server runs as %s, who can't read the certificate in %s", k0sUser, dir)
 	case err != nil:
-		f.Warn("see docs/set-up/k3s.md", "can't check whether %s can read the certificate in %s: %v", k0sUser, dir, err)
+		f.Unsure("see docs/set-up/k3s.md", "can't check whether %s can read the certificate in %s: %v", k0sUser, dir, err)
 	default:
 		f.OK("k0s's API server can read its certificate")
 	}

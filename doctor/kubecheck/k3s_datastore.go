@@ -10,6 +10,8 @@ import (
 	"kineshim/doctor/finding"
 	"kineshim/doctor/probe"
 	"kineshim/internal/cli/textinput"
+	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/k3s/k3sconfig"
 )
 
@@ -22,20 +24,21 @@ var (
 
 // CheckDatastore finds what makes k3s use its embedded etcd although it has a datastore-endpoint.
 // That happens after a migration from embedded etcd.
-func (s Server) CheckDatastore(k3s probe.Unit, configFile, etcdDir string) []finding.Finding {
+func (s Server) CheckDatastore(k3s probe.Unit, configFile, etcdDir string) health.Report {
 	if !k3s.Installed() || !datastoreFlag.MatchString(k3s["ExecStart"]) && !inK3sConfig(configFile, datastoreKey) {
 		return nil
 	}
 	f := finding.Group{Check: DatastoreCheck}
 	switch _, err := os.Stat(filepath.Join(etcdDir, "member")); {
 	case errors.Is(err, fs.ErrPermission):
-		f.Warn("sudo shimctl doctor", "can't check whether k3s has an embedded etcd in %s", etcdDir)
+		f.Unsure("sudo shimctl doctor", "can't check whether k3s has an embedded etcd in %s", etcdDir)
 	case err == nil:
-		f.Fail("sudo shimctl k3s migrate",
+		f.Fail(healthcode.K3sNotMigrated, "sudo shimctl k3s migrate",
 			"k3s has an embedded etcd in %s, and uses that instead of its datastore-endpoint", etcdDir)
 	}
 	if clusterInitFlag.MatchString(k3s["ExecStart"]) || inK3sConfig(configFile, clusterInitKey) {
-		f.Fail("remove cluster-init from "+configFile+", or from the command in k3s.service; then: systemctl restart k3s",
+		f.Fail(healthcode.K3sNotMigrated,
+			"remove cluster-init from "+configFile+", or from the command in k3s.service; then: systemctl restart k3s",
 			"k3s has both cluster-init and datastore-endpoint, which are mutually exclusive")
 	}
 	if f.All == nil {

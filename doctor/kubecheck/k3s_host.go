@@ -9,12 +9,13 @@ import (
 	"strings"
 
 	"kineshim/doctor/finding"
+	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
 	"kineshim/k3s/k3sconfig"
 )
 
 // CheckK3sHost finds what the k3s below Root lacks in the kernel, or would lose in an upgrade.
-func (s Server) CheckK3sHost() []finding.Finding {
+func (s Server) CheckK3sHost() health.Report {
 	k, err := k3sconfig.Inspect(s.Root)
 	if err != nil || k.Endpoint == "" { // CheckK3sData reports an error
 		return nil
@@ -24,13 +25,14 @@ func (s Server) CheckK3sHost() []finding.Finding {
 	case err != nil:
 		f.Unsure("run this again", "can't check the memory cgroup: %v", err)
 	case missing:
-		f.Fail("add cgroup_memory=1 cgroup_enable=memory to the kernel's command line, and reboot\n"+
-			"on Raspberry Pi OS, that is the line in /boot/firmware/cmdline.txt",
+		f.Fail(healthcode.K3sCannotStart,
+			"add cgroup_memory=1 cgroup_enable=memory to the kernel's command line, and reboot\n"+
+				"on Raspberry Pi OS, that is the line in /boot/firmware/cmdline.txt",
 			"the memory cgroup is disabled, so k3s can't start")
-		f.Violates(healthcode.K3sCannotStart)
 	}
 	if flags := k.FileFlags.Differences(k.Flags()); len(flags) > 0 {
-		f.Warn("move them from k3s.service to "+k3sconfig.DefaultFile+", and run: systemctl daemon-reload",
+		f.Warn(healthcode.K3sMisconfigured,
+			"move them from k3s.service to "+k3sconfig.DefaultFile+", and run: systemctl daemon-reload",
 			"k3s's installer discards these options at the next upgrade, unless you pass them again: %s",
 			strings.Join(flags, ", "))
 	}

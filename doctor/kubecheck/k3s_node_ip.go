@@ -7,6 +7,8 @@ import (
 
 	"kineshim/doctor/finding"
 	"kineshim/doctor/probe"
+	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 )
 
 var (
@@ -16,7 +18,7 @@ var (
 
 // CheckNodeIP warns about k3s without --node-ip. It uses the interface's first IPv6 address as the
 // server's own. Linux lists the newest address first, which is the virtual one.
-func (s Server) CheckNodeIP(k3s probe.Unit, configFile string) []finding.Finding {
+func (s Server) CheckNodeIP(k3s probe.Unit, configFile string) health.Report {
 	var vips []string
 	for _, v := range s.Config.VIPs {
 		if p, err := v.Prefix(); err == nil && p.Addr().Is6() && !v.HookOnly {
@@ -34,7 +36,7 @@ func (s Server) CheckNodeIP(k3s probe.Unit, configFile string) []finding.Finding
 	case nodeIPFlag.MatchString(k3s["ExecStart"]) || inK3sConfig(configFile, nodeIPKey):
 		f.OK("k3s has --node-ip, so it doesn't use %s as the server's own address", all)
 	default:
-		f.Warn("add node-ip: "+s.ownAddress()+" to "+configFile+
+		f.Warn(healthcode.K3sMisconfigured, "add node-ip: "+s.ownAddress()+" to "+configFile+
 			", with the server's static IPv6 address after a comma if it has one; then: systemctl restart k3s",
 			"k3s has no --node-ip: while this server has %s, k3s uses it as the server's own address, "+
 				"but after a failover it belongs to the other server", all)

@@ -54,8 +54,8 @@ func (c *checker) checkClasses(ctx context.Context, count replicaCount) error {
 		for _, name := range slices.Sorted(maps.Keys(want)) {
 			has = append(has, fmt.Sprintf("%s %q instead of %q", name, class.Parameters[name], want[name]))
 		}
-		c.Warn(class.remedy(want), "the storage class %s gives new volumes %s",
-			class.Metadata.Name, strings.Join(has, ", and "))
+		c.warn(class.remedy(want),
+			"the storage class %s gives new volumes %s", class.Metadata.Name, strings.Join(has, ", and "))
 	}
 	return nil
 }

@@ -67,12 +67,12 @@ func (c *checker) checkReplicaDir(ctx context.Context, dir string) {
 		c.Unsure("mount that disk, or remove it from this node in Longhorn",
 			"can't check the attribute S: %q doesn't exist", dir)
 	case errors.Is(err, unix.ENOTTY), errors.Is(err, unix.EOPNOTSUPP):
-		c.Warn("give Longhorn a disk with ext4 or XFS instead: see "+manual+"#power-cuts",
+		c.warn("give Longhorn a disk with ext4 or XFS instead: see "+manual+"#power-cuts",
 			"the file system of %q has no attribute S, so a power cut of both servers can lose acknowledged writes", dir)
 	case err != nil:
 		c.report(fmt.Sprintf("the attribute S in %q", dir), err)
 	case lacking > 0:
-		c.Warn(chattrCommand(resolved)+"\nthat makes writes slower: see "+manual+"#power-cuts",
+		c.warn(chattrCommand(resolved)+"\nthat makes writes slower: see "+manual+"#power-cuts",
 			"Longhorn ignores fsync, and the attribute S is missing in %q (on %d of its files and directories), "+
 				"so a power cut of both servers can lose acknowledged writes", dir, lacking)
 	default:

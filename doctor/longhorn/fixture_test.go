@@ -16,7 +16,7 @@ import (
 	"testing"
 
 	"kineshim/doctor/doctortest"
-	"kineshim/doctor/finding"
+	"kineshim/internal/health"
 	"kineshim/testkit/k3stest"
 )
 
@@ -171,9 +171,9 @@ func (c *cluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // expectWarnings checks the findings that aren't ok, as doctortest.Expect does, and returns them.
-func (c *cluster) expectWarnings(want ...string) []finding.Finding {
+func (c *cluster) expectWarnings(want ...string) health.Report {
 	c.t.Helper()
-	found := slices.DeleteFunc(Check(c.t.Context(), c.root), func(f finding.Finding) bool { return f.Level == finding.OK })
+	found := Check(c.t.Context(), c.root).Where(func(f health.Condition) bool { return f.Status != health.OK })
 	doctortest.Expect(c.t, found, want...)
 	return found
 }
@@ -184,10 +184,10 @@ k3s() { if [ "$2" != replace ]; then printf '%s\0' "$@" >"$CALL"; fi; }
 `
 
 // follow runs the findings' commands in a shell, and applies the patches that they give to kubectl.
-func (c *cluster) follow(found []finding.Finding) {
+func (c *cluster) follow(found health.Report) {
 	c.t.Helper()
 	for _, f := range found {
-		for _, step := range f.Do {
+		for _, step := range f.Remedy {
 			if !strings.HasPrefix(step, "sudo ") && !strings.HasPrefix(step, "echo ") {
 				continue
 			}

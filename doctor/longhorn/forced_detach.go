@@ -41,7 +41,7 @@ func (c *checker) checkForcedDetach(ctx context.Context) error {
 			return fmt.Errorf("read k3s's version from the Node %s: %w", n.Name, err)
 		}
 		if running.LessThan(k3ssetup.DetachOptionSince) {
-			c.Warn(fmt.Sprintf("upgrade k3s to %s or later, and run this again", k3ssetup.DetachOptionSince),
+			c.warn(fmt.Sprintf("upgrade k3s to %s or later, and run this again", k3ssetup.DetachOptionSince),
 				"k3s %s on %s can't disable the forced detach: %s", running, n.Name, detachHazard)
 			return nil
 		}
@@ -58,13 +58,12 @@ func (c *checker) checkForcedDetach(ctx context.Context) error {
 	configured, _ := k3ssetup.DisablesForcedDetach(c.k3s.Flags()[k3ssetup.ControllerFlag])
 	switch {
 	case !configured:
-		c.Warn(c.detachRemedy()+"\nwhen both servers have that: "+restartK3s+
+		c.warn(c.detachRemedy()+"\nwhen both servers have that: "+restartK3s+
 			"\nvolumes then stay attached to a failed node until it is known to be off: see "+detachManual,
 			"k3s's configuration lacks %s: %s", k3ssetup.NoForcedDetach, detachHazard)
 	case len(forcing) > 0:
-		c.Warn("sudo shimctl doctor on the other server checks its configuration\nthen: "+restartK3s,
-			"k3s on %s has started without %s: %s",
-			strings.Join(forcing, " and "), k3ssetup.NoForcedDetach, detachHazard)
+		c.warn("sudo shimctl doctor on the other server checks its configuration\nthen: "+restartK3s,
+			"k3s on %s has started without %s: %s", strings.Join(forcing, " and "), k3ssetup.NoForcedDetach, detachHazard)
 	default:
 		c.OK("Kubernetes detaches no volume by force after a timeout")
 	}

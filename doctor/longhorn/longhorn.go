@@ -15,6 +15,8 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"kineshim/doctor/finding"
+	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/process/service"
 	"kineshim/k3s/k3sconfig"
 	"kineshim/workloads/kube"
@@ -55,7 +57,7 @@ type checker struct {
 }
 
 // Check checks the Longhorn in the cluster of the k3s below root. Without one, it has no findings.
-func Check(ctx context.Context, root string) []finding.Finding {
+func Check(ctx context.Context, root string) health.Report {
 	c := &checker{Check: CheckName}
 	installed, err := c.connect(ctx, root)
 	if err != nil && hasTraces(root) {
@@ -111,6 +113,10 @@ func hasTraces(root string) bool {
 		_, err := os.Stat(filepath.Join(root, dir))
 		return err == nil
 	})
+}
+
+func (c *checker) warn(do, format string, args ...any) {
+	c.Warn(healthcode.LonghornMisconfigured, do, format, args...)
 }
 
 // report adds a warning if err kept a check from finishing.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"kineshim/doctor/doctortest"
-	"kineshim/doctor/finding"
+	"kineshim/internal/health"
 	"kineshim/testkit/k3stest"
 )
 
@@ -56,7 +56,7 @@ func TestCheck_UnreadableIsNoPass(t *testing.T) {
 			c.change(func() { c.failing = []string{collection} })
 
 			c.expectWarnings("warn can't check // run this again")
-			if slices.ContainsFunc(Check(t.Context(), c.root), func(f finding.Finding) bool { return f.Found == pass }) {
+			if slices.ContainsFunc(Check(t.Context(), c.root), func(f health.Condition) bool { return f.Summary == pass }) {
 				t.Errorf("it still reports that %s", pass)
 			}
 		})

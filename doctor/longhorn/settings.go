@@ -113,7 +113,7 @@ func (c *checker) checkSettings(ctx context.Context, count replicaCount) error {
 		s := all[i]
 		if !rule.accepts(s.forV1(), count) {
 			patch := patchCommand("settings.longhorn.io", s.Metadata, map[string]any{"value": s.withV1(rule.want)})
-			c.Warn(patch+"\nif the chart's values set defaultSettings."+rule.chartKey+", change it there too",
+			c.warn(patch+"\nif the chart's values set defaultSettings."+rule.chartKey+", change it there too",
 				"the setting %s is %q, so %s", rule.name, s.forV1(), rule.otherwise)
 		}
 	}

@@ -115,7 +115,8 @@ func (c *checker) checkVolumeRule(rule volumeRule, all []volume) {
 	}
 
 	if len(names) > 0 {
-		c.Warn(strings.Join(steps, "\n"), "these volumes %s: %s", rule.problem, strings.Join(names, ", "))
+		c.warn(strings.Join(steps, "\n"),
+			"these volumes %s: %s", rule.problem, strings.Join(names, ", "))
 	}
 }
 

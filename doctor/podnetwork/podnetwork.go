@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"kineshim/doctor/finding"
+	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/k3s/k3sconfig"
 	"kineshim/workloads/kube"
 	"kineshim/workloads/kubeconfig"
@@ -47,12 +49,12 @@ type checker struct {
 // Check checks the pod network of the k3s below root. otherIsUp means that kineshim reaches the
 // other server. There are no findings without k3s. If it can't send a query, it says why, without a
 // warning.
-func Check(ctx context.Context, root string, otherIsUp bool) []finding.Finding {
+func Check(ctx context.Context, root string, otherIsUp bool) health.Report {
 	c := &checker{otherIsUp: otherIsUp, dnsPort: dnsPort, tryTimeout: tryTimeout}
 	return c.run(ctx, root)
 }
 
-func (c *checker) run(ctx context.Context, root string) []finding.Finding {
+func (c *checker) run(ctx context.Context, root string) health.Report {
 	c.Check = CheckName
 
 	var err error
@@ -140,7 +142,8 @@ func (c *checker) explainSilence(ctx context.Context, p path, ownReplies bool) e
 			"or CoreDNS has a problem: k3s kubectl -n kube-system logs -l "+coreDNSLabel,
 			silent+", but neither does the one on this server, at %s", name, pod, p.own.pods[0])
 	default:
-		c.Fail(c.remedy(p), silent+", so pods here can't reach those on %s\n%s", name, pod, name, c.describe(p))
+		c.Fail(healthcode.PodTrafficBlocked, c.remedy(p),
+			silent+", so pods here can't reach those on %s\n%s", name, pod, name, c.describe(p))
 	}
 	return nil
 }

@@ -18,7 +18,8 @@ import (
 	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"kineshim/doctor/doctortest"
-	"kineshim/doctor/finding"
+	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/k3s/k3sconfig"
 	"kineshim/testkit/k3stest"
 )
@@ -83,7 +84,7 @@ func (s *site) addIPv6() {
 	s.pods[1].Status.PodIPs = append(s.pods[1].Status.PodIPs, core.PodIP{IP: "::1"})
 }
 
-func (s *site) check(t *testing.T) []finding.Finding {
+func (s *site) check(t *testing.T) health.Report {
 	kubelet, err := net.Listen("tcp", "127.0.0.2:0")
 	if err != nil {
 		t.Fatal(err)
@@ -187,8 +188,8 @@ func runCases(t *testing.T, otherIgnores int, cases map[string]testCase) {
 			found := s.check(t)
 			doctortest.Expect(t, found, tc.want...)
 			for _, f := range found {
-				if f.Code != "" {
-					t.Errorf("%q has the health code %s", f.Found, f.Code)
+				if healthcode.Lookup(f.Code).Unit != "" {
+					t.Errorf("%q has the health code %s", f.Summary, f.Code)
 				}
 			}
 		})
@@ -272,7 +273,7 @@ func TestCheck_ExternalAddressesAreNoMistake(t *testing.T) {
 
 	found := s.check(t)
 	doctortest.Expect(t, found, "FAIL from the default route's interface // open UDP port 8472")
-	if len(found) == 1 && len(found[0].Do) != 2 {
-		t.Errorf("the remedy is %q; want only the firewall and the manual", found[0].Do)
+	if len(found) == 1 && len(found[0].Remedy) != 2 {
+		t.Errorf("the remedy is %q; want only the firewall and the manual", found[0].Remedy)
 	}
 }

@@ -52,8 +52,8 @@ var doctorEntries = entries{
 		Remedy:  "Reduce its load, or use a [faster one](../start/requirements.md#disks).",
 	},
 	healthcode.ClockWrong: {
-		Meaning: "A clock isn't synchronized, which [matters for certificates](../operate/security.md#wrong-clocks).",
-		Remedy:  "Enable NTP.",
+		Meaning: "A clock isn't synchronized. That matters for certificates and logs, not for failover or data.",
+		Remedy:  "[Enable NTP](../operate/security.md#wrong-clocks).",
 	},
 	healthcode.KineshimNotRunning: {
 		Meaning: "kineshim is stopped, keeps failing, or doesn't respond.",

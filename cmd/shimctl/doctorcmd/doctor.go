@@ -38,7 +38,8 @@ machines, clocks, address conflicts, the disk, PostgreSQL, virtual addresses, sy
 running kineshim. It changes nothing and takes at most 15 seconds. Run it as root on both servers.
 
 It prints each problem, as warn (works, but should be improved) or FAIL (doesn't work, or won't when
-it is needed), and counts the other results: ok, and skip for what wasn't tested.
+it is needed), with a code for shimctl explain. It counts the other results: ok, and skip for what
+wasn't tested.
 
 The exit code is 1 if any check failed, otherwise 0.`,
 		Example: `  sudo shimctl doctor

@@ -28,23 +28,28 @@ var shimctl = ShimctlWith(NewDoctor)
 
 // sickly returns a report with findings of every level.
 func sickly() finding.Report {
-	return finding.Report{
-		Node: "a", Cluster: "c-7f3a", Other: "b", Failed: true,
-		Findings: []finding.Finding{
-			{Check: "configuration", Found: "/etc/kineshim/kineshim.yaml is valid, and readable by the service user kineshim " +
-				"but not by others (mode 0640)"},
-			{Check: "ports", Found: "b is reachable at 192.168.1.11:2384 (Raft), as b-1a2b3c4d of cluster c-7f3a"},
-			{Check: "ports", Level: finding.Fail, Found: "w at 192.168.1.12:2384 (Raft): timeout after 2s", Do: []string{
-				"a firewall on either machine or between them drops the packets: on w, open TCP 2384 for a",
-				"  ufw allow proto tcp from 192.168.1.10 to any port 2384",
-				"or w is powered off, or has a different address: ping 192.168.1.12"}},
-			{Check: "virtual addresses", Found: "192.168.1.50 would be on eth0, and no other host uses it"},
-			{Check: "pod network", Skipped: true, Found: "pod traffic between the servers was NOT TESTED"},
-			{Check: "kineshim", Level: finding.Warn,
-				Found: "a is the primary. Automatic failover is NOT ARMED: if a fails, the datastore becomes unavailable.\n" +
-					"the witness is unreachable", Do: []string{"shimctl status shows what to do"}},
-		},
-	}
+	f := finding.Group{Check: "configuration"}
+	f.OK("/etc/kineshim/kineshim.yaml is valid, and readable by the service user kineshim but not by others (mode 0640)")
+
+	f.Check = "ports"
+	f.OK("b is reachable at 192.168.1.11:2384 (Raft), as b-1a2b3c4d of cluster c-7f3a")
+	f.Fail(healthcode.MemberUnreachable,
+		"a firewall on either machine or between them drops the packets: on w, open TCP 2384 for a\n"+
+			"  ufw allow proto tcp from 192.168.1.10 to any port 2384\n"+
+			"or w is powered off, or has a different address: ping 192.168.1.12",
+		"w at 192.168.1.12:2384 (Raft): timeout after 2s")
+
+	f.Check = "virtual addresses"
+	f.OK("192.168.1.50 would be on eth0, and no other host uses it")
+
+	f.Check = "pod network"
+	f.Skip("pod traffic between the servers was NOT TESTED")
+
+	f.Check = "kineshim"
+	f.Warn(health.FailoverNotArmed, "shimctl status shows what to do",
+		"a is the primary. Automatic failover is NOT ARMED: if a fails, the datastore becomes unavailable.\n"+
+			"the witness is unreachable")
+	return finding.Report{Node: "a", Cluster: "c-7f3a", Other: "b", Findings: f.All}
 }
 
 func TestDoctor_RendersReport(t *testing.T) {
@@ -61,12 +66,12 @@ func TestDoctor_RendersReport(t *testing.T) {
 
 func TestDoctor_LeadsToExplain(t *testing.T) {
 	r := sickly()
-	codes := []health.Code{healthcode.UnitDisabled, "of_a_newer_release", healthcode.BackupBehind, healthcode.UnitDisabled}
+	codes := []health.Code{healthcode.UnitDisabled, "of_a_newer_release", healthcode.DiskSlow, healthcode.UnitDisabled}
 	for _, code := range codes {
-		r.Findings = append(r.Findings, finding.Finding{Level: finding.Warn, Code: code})
+		r.Findings = append(r.Findings, health.Fail(code, "", nil))
 	}
 
-	want := ": shimctl explain backup_behind unit_disabled\n"
+	want := ": shimctl explain disk_slow failover_not_armed member_unreachable unit_disabled\n"
 	if got := renderReport(r, false); !strings.Contains(got, want) {
 		t.Errorf("no %q in:\n%s", want, got)
 	}
@@ -74,7 +79,7 @@ func TestDoctor_LeadsToExplain(t *testing.T) {
 
 func TestDoctor_ExitCode(t *testing.T) {
 	well := sickly()
-	well.Failed, well.Findings = false, well.Findings[5:]
+	well.Findings = well.Findings[5:]
 	for _, format := range []command.Format{command.Table, command.JSON} {
 		var out bytes.Buffer
 		if err := ShowReport(&out, well, Display{Format: format}); err != nil {
@@ -94,16 +99,16 @@ func TestDoctor_JSON(t *testing.T) {
 		Node, Cluster, Other string
 		Failed               bool
 		Findings             []struct {
-			Check, Level, Found string
-			Do                  []string
-			Skipped             bool
+			Check, Level, Found, Code string
+			Do                        []string
+			Skipped                   bool
 		}
 	}
 	if err := json.Unmarshal(out.Bytes(), &got); err != nil {
 		t.Fatal(err)
 	}
 	if got.Node != "a" || !got.Failed || len(got.Findings) != 6 || got.Findings[2].Level != "fail" ||
-		got.Findings[0].Level != "ok" || len(got.Findings[2].Do) != 3 {
+		got.Findings[0].Level != "ok" || len(got.Findings[2].Do) != 3 || got.Findings[2].Code != "member_unreachable" {
 		t.Fatalf("%s", out.Bytes())
 	}
 	if untested := got.Findings[4]; untested.Level != "ok" || !untested.Skipped {
@@ -115,7 +120,7 @@ func TestDoctor_RequiresConfiguration(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "none.yaml")
 	shimctl.Invoke(t, nil, "", "doctor", "--config", path).Expect(t, exitcode.Failed,
 		"FAIL  configuration  there is no "+path,
-		"do: kineshim init and kineshim join create it")
+		"do: kineshim init and kineshim join create it", "code: config_invalid")
 	shimctl.Invoke(t, nil, "", "doctor", "now").Expect(t, exitcode.Usage, "stderr: now")
 }
 

@@ -11,6 +11,7 @@ import (
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/doctor/finding"
+	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
 )
 
@@ -21,11 +22,39 @@ type Display struct {
 	Wide bool
 }
 
+// document is the output of -o json. Its keys are released.
+type document struct {
+	Node     string  `json:"node"`
+	Cluster  string  `json:"cluster"`
+	Other    string  `json:"other"`
+	Failed   bool    `json:"failed"`
+	Findings []entry `json:"findings"`
+}
+
+type entry struct {
+	Check   string        `json:"check"`
+	Level   finding.Level `json:"level"`
+	Found   string        `json:"found"`
+	Do      []string      `json:"do,omitempty"`
+	Code    health.Code   `json:"code,omitempty"`
+	Skipped bool          `json:"skipped,omitempty"`
+}
+
+func documentOf(r finding.Report) document {
+	d := document{Node: r.Node, Cluster: r.Cluster, Other: r.Other, Failed: r.Failed()}
+	for _, c := range r.Findings {
+		level := finding.LevelOf(c)
+		d.Findings = append(d.Findings,
+			entry{c.Get(finding.Check), level, finding.Text(c), c.Remedy, c.Code, level == finding.Skip})
+	}
+	return d
+}
+
 // ShowReport prints the report. The returned error has the exit code.
 func ShowReport(out io.Writer, r finding.Report, display Display) error {
 	text := renderReport(r, display.Wide)
 	if display.Format == command.JSON {
-		b, err := json.MarshalIndent(r, "", "  ")
+		b, err := json.MarshalIndent(documentOf(r), "", "  ")
 		if err != nil {
 			return err
 		}
@@ -34,18 +63,17 @@ func ShowReport(out io.Writer, r finding.Report, display Display) error {
 	if _, err := io.WriteString(out, text); err != nil {
 		return fmt.Errorf("write: %w", err)
 	}
-	if r.Failed {
+	if r.Failed() {
 		return &exitcode.Error{Code: exitcode.Failed}
 	}
 	return nil
 }
 
-// renderReport returns the report as text: a line for each problem, followed by what to do. The
-// worst come last, where they stay on the screen.
+// renderReport returns the report as text: a line for each problem, followed by what to do and its code.
+// The worst come last, where they stay on the screen.
 func renderReport(r finding.Report, wide bool) string {
-	isHidden := func(f finding.Finding) bool { return f.Level == finding.OK && !wide }
-	shown := slices.DeleteFunc(slices.Clone(r.Findings), isHidden)
-	slices.SortStableFunc(shown, func(a, b finding.Finding) int { return cmp.Compare(a.Level, b.Level) })
+	shown := slices.DeleteFunc(documentOf(r).Findings, func(f entry) bool { return f.Level < finding.Warn && !wide })
+	slices.SortStableFunc(shown, func(a, b entry) int { return cmp.Compare(a.Level, b.Level) })
 
 	var b strings.Builder
 	widest := 0
@@ -55,11 +83,14 @@ func renderReport(r finding.Report, wide bool) string {
 	in := strings.Repeat(" ", len("FAIL  ")+widest+2)
 
 	for _, f := range shown {
-		fmt.Fprintf(&b, "%-4s  %-*s  %s\n", f.Outcome(), widest, f.Check, strings.ReplaceAll(f.Found, "\n", "\n"+in))
+		fmt.Fprintf(&b, "%-4s  %-*s  %s\n", f.Level, widest, f.Check, strings.ReplaceAll(f.Found, "\n", "\n"+in))
 		label := "do: "
 		for _, do := range f.Do {
 			fmt.Fprintf(&b, "%s%s%s\n", in, label, do)
 			label = "    "
+		}
+		if f.Code != "" {
+			fmt.Fprintf(&b, "%scode: %s\n", in, f.Code)
 		}
 	}
 
@@ -77,10 +108,9 @@ func renderReport(r finding.Report, wide bool) string {
 }
 
 // explainedCodes returns the findings' codes, except for those of a newer release, which explain doesn't know.
-func explainedCodes(r finding.Report) []string {
-	var codes []string
+func explainedCodes(r finding.Report) (codes []string) {
 	for _, f := range r.Findings {
-		if healthcode.Lookup(f.Code).Code != "" {
+		if healthcode.IsKnown(f.Code) {
 			codes = append(codes, string(f.Code))
 		}
 	}
@@ -91,16 +121,13 @@ func explainedCodes(r finding.Report) []string {
 
 // verdict returns the last line.
 func verdict(r finding.Report) string {
-	who := "this machine"
-	if r.Node != "" {
-		who = r.Node
-	}
+	who := cmp.Or(r.Node, "this machine")
 	if r.Cluster != "" {
 		who += " of cluster " + r.Cluster
 	}
 
 	counts := fmt.Sprintf("%s: failed: %d, warnings: %d, ok: %d, skipped: %d.",
-		who, r.Count(finding.Fail), r.Count(finding.Warn), r.Count(finding.OK), r.Skipped())
+		who, r.Count(finding.Fail), r.Count(finding.Warn), r.Count(finding.OK), r.Count(finding.Skip))
 	if r.Other == "" {
 		return counts
 	}
