@@ -10,7 +10,3 @@ const (
 	// them. They were never acknowledged, unless the standby's disk has lost them.
 	DoubtInFlight = "in_flight"
 )
-
-// InFlightExplanation explains DoubtInFlight to operators.
-const InFlightExplanation = "This is normal after a power cut: they were probably in progress, " +
-	"and never acknowledged to a client"

@@ -196,7 +196,7 @@ func (r *crashRig) followRemedy(ctx context.Context, t *testing.T, node string) 
 func allowsRestarts(st *proto.StatusResponse) string {
 	counts := func(c health.Condition) bool { return !restarts.Request{}.Ignores(c) }
 	if report := proto.ReportOf(st.GetConditions()).Where(counts); !report.Healthy() {
-		return fmt.Sprint(report.Problems().Keys(), report.Doubts())
+		return fmt.Sprint(report.Problems().Keys(), report.Where(health.Condition.IsDoubtful).Keys())
 	}
 	return ""
 }

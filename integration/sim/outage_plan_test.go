@@ -26,6 +26,7 @@ const settleWithin = 30 * second
 var (
 	// destructive matches a step that gives up a member or data.
 	destructive  = regexp.MustCompile(`--alone|--force|--accept-loss|--from|shimctl \w+ replace`)
+	isFallback   = regexp.MustCompile(destructive.String() + `|^to narrow it down|an election must|emergency\.md$`)
 	namesNobody  = regexp.MustCompile(`(?i).*(this|other) (data )?node.*`)
 	bringsBack   = regexp.MustCompile(`bring back (\w)\b(?: or (\w)\b)?`)
 	repairsLink  = regexp.MustCompile(`^check the network and firewall between (\w) and (\w)$`)
@@ -160,7 +161,8 @@ type outagePlan struct {
 	isOutage bool
 	// down has the summaries of the causes, and text everything.
 	down, text string
-	steps      []string
+	// fallbacks are the steps that a short status leaves out.
+	steps, fallbacks []string
 }
 
 // readPlan returns the plan as it is once the failure has lasted for an hour, with all late steps.
@@ -172,7 +174,7 @@ func (m *machine) readPlan() (p outagePlan) {
 	}
 
 	outage := report.Get(health.DatastoreUnavailable, "")
-	p.isOutage = outage.Fails()
+	p.isOutage, p.fallbacks = outage.Fails(), outage.Fallbacks
 	for _, c := range statustext.Overview(status, report).Causes {
 		p.down += c.Summary + " "
 		p.steps = append(p.steps, c.Do...)
@@ -212,6 +214,12 @@ func (m *machine) judgePlan() (choices []func(*world)) {
 	require(!namesNobody.MatchString(p.text), "a line names no server")
 	require(len(p.steps) > 1 && strings.HasSuffix(p.steps[len(p.steps)-1], "docs/recover/emergency.md"),
 		"the emergency page isn't last")
+
+	// Each of these failures has a safe step, so a last resort is never the only way.
+	require(!slices.Contains(p.fallbacks, p.steps[0]), "the safe step is a fallback")
+	for _, step := range p.steps {
+		require(slices.Contains(p.fallbacks, step) == isFallback.MatchString(step), "wrongly marked: %q", step)
+	}
 
 	isAlone := !w.connected(m, m.other()) && !w.connected(m, w.w)
 	members := safeChoices(p.steps[0])

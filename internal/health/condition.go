@@ -80,6 +80,8 @@ type Condition struct {
 	Summary string   `json:"summary,omitempty"`
 	Details []string `json:"details,omitempty"`
 	Remedy  []string `json:"remedy,omitempty"`
+	// Effect is the summary without its capital keyword and its root cause; "" if it has neither.
+	Effect string `json:"effect,omitempty"`
 	// Fallbacks are the lines of Remedy that matter only if the others don't help, such as last resorts.
 	Fallbacks []string `json:"fallbacks,omitempty"`
 	// Applications are those that it keeps down, as namespace/name.
@@ -116,8 +118,9 @@ type Escalation struct {
 	// LateStep is added as a fallback once it has applied for LateAfter.
 	LateStep  string
 	LateAfter time.Duration
-	// PlanEnd has the last steps of an outage's plan; nil if the remedy is no plan.
-	PlanEnd []string
+	// IsPlan means that the remedy begins an outage's plan, which ends with LastResort, if there is one.
+	IsPlan     bool
+	LastResort string
 }
 
 // Pass returns a condition that was observed to be fine, or that doesn't apply.
@@ -128,6 +131,14 @@ func Pass(code Code, subject string) Condition {
 // Fail returns a failing condition. params is a value from package observed.
 func Fail(code Code, subject string, params any) Condition {
 	return Condition{Code: code, Subject: subject, Status: Failing, Params: params}
+}
+
+// FailIf returns Fail if fails is true, and otherwise Pass.
+func FailIf(fails bool, code Code, subject string, params any) Condition {
+	if fails {
+		return Fail(code, subject, params)
+	}
+	return Pass(code, subject)
 }
 
 // Unsure returns an unknown condition, with the reason in params. A check that returns nothing has the same

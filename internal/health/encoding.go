@@ -44,7 +44,7 @@ func (r Report) Sanitized() Report {
 	r = slices.Clone(r[:min(len(r), maxConditions)])
 	for i, c := range r {
 		c.Code, c.Subject, c.Impact = Code(oneLine(string(c.Code))), oneLine(c.Subject), Impact(oneLine(string(c.Impact)))
-		c.Summary = oneLine(c.Summary)
+		c.Summary, c.Effect = oneLine(c.Summary), oneLine(c.Effect)
 		c.Details, c.Remedy = shownLines(c.Details), shownLines(c.Remedy)
 		c.Fallbacks = oneLineEach(c.Fallbacks, maxLines)
 		c.Applications = oneLineEach(c.Applications, MaxItems)

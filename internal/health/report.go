@@ -1,10 +1,6 @@
 package health
 
-import (
-	"cmp"
-	"slices"
-	"strings"
-)
+import "slices"
 
 // Report is one member's view of the cluster, with the worst impact first. It is never modified.
 type Report []Condition
@@ -58,12 +54,16 @@ func (r Report) Available() bool {
 // Armed reports whether an automatic failover is known to be possible.
 func (r Report) Armed() bool { return r.Get(FailoverNotArmed, "").Status == OK }
 
-// Why returns the details of an outage, and why failover isn't armed.
+// Why returns the details of an outage, and why failover isn't armed. Without any, it returns the worst
+// summary, which names the root cause.
 func (r Report) Why() (lines []string) {
-	for _, c := range r {
-		if c.Fails() && c.Impact.Rank() >= NotArmed.Rank() {
-			lines = Union(lines, c.Details)
-		}
+	severe := r.Where(func(c Condition) bool { return c.Fails() && c.Impact.Rank() >= NotArmed.Rank() })
+	for _, c := range severe {
+		lines = Union(lines, c.Details)
+	}
+
+	if len(lines) == 0 && len(severe) > 0 {
+		return []string{severe[0].Summary}
 	}
 	return lines
 }
@@ -81,30 +81,6 @@ func (r Report) Warnings() (lines []string) {
 // Notices returns the failing conditions that leave the cluster healthy.
 func (r Report) Notices() Report {
 	return r.Where(func(c Condition) bool { return c.Fails() && c.Impact == Notice })
-}
-
-// Doubts names the checks that should have a result and have none, with a line for each reason.
-func (r Report) Doubts() (lines []string) {
-	var reasons []string
-	keysOf := map[string][]string{}
-	for i := range r {
-		if c := &r[i]; c.IsDoubtful() {
-			if keysOf[c.Summary] == nil {
-				reasons = append(reasons, c.Summary)
-			}
-			keysOf[c.Summary] = append(keysOf[c.Summary], c.Key())
-		}
-	}
-
-	for _, reason := range reasons {
-		keys := keysOf[reason]
-		subject := keys[0] + " has"
-		if len(keys) > 1 {
-			subject = strings.Join(keys, ", ") + " have"
-		}
-		lines = append(lines, subject+" no result. "+cmp.Or(reason, "No member has reported it yet."))
-	}
-	return lines
 }
 
 // Lines returns the details, or the summary if there are none.

@@ -2,13 +2,13 @@ package health
 
 import (
 	"fmt"
-	"strings"
+	"slices"
 	"time"
 )
 
 // Say sets the summary.
 func (c Condition) Say(format string, args ...any) Condition {
-	c.Summary = fmt.Sprintf(format, args...)
+	c.Summary, c.Effect = fmt.Sprintf(format, args...), ""
 	return c
 }
 
@@ -39,6 +39,11 @@ func (c Condition) OrElse(steps ...string) Condition {
 	return c.Do(steps...)
 }
 
+// Steps returns the remedy without its fallbacks.
+func (c Condition) Steps() []string {
+	return slices.DeleteFunc(slices.Clone(c.Remedy), func(step string) bool { return slices.Contains(c.Fallbacks, step) })
+}
+
 // Wait advises waiting. If that takes too long, ifStuck replaces the advice. Work whose progress keeps
 // changing gets more time.
 func (c Condition) Wait(advice, ifStuck, progress string) Condition {
@@ -66,12 +71,4 @@ func Union(lists ...[]string) (all []string) {
 		}
 	}
 	return all
-}
-
-const CausePrefix = " Cause: "
-
-// Effect returns the summary without the root cause that a collector has appended.
-func (c Condition) Effect() string {
-	effect, _, _ := strings.Cut(c.Summary, CausePrefix)
-	return effect
 }

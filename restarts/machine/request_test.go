@@ -9,14 +9,13 @@ import (
 	"time"
 
 	"kineshim/internal/health"
-	"kineshim/internal/health/healthcode"
 	"kineshim/internal/rootjob"
 	"kineshim/proto"
 	"kineshim/restarts"
 )
 
 func TestAwaitHealthy_DuringOutage(t *testing.T) {
-	lost := healthcode.Failover("a", "b", false).Because("b is unreachable")
+	lost := health.Fail(health.FailoverNotArmed, "", nil).Because("b is unreachable")
 	lost.Impact = health.NotArmed
 	lost.Age = time.Minute
 	s := Server{

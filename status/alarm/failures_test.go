@@ -16,6 +16,7 @@ import (
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
 	"kineshim/internal/record"
+	"kineshim/status/healthtest"
 )
 
 // diskAlarm is a Notifier with real channels and a full disk, on the test's clock.
@@ -26,7 +27,7 @@ type diskAlarm struct {
 }
 
 func newDiskAlarm(t *testing.T, a config.Alarms) *diskAlarm {
-	full := View{Record: &record.Record{}, Report: health.Report{healthcode.Disk("a", true)}}
+	full := View{Record: &record.Record{}, Report: health.Report{healthtest.FullDisk("a")}}
 	c := &diskAlarm{t: t, now: anyTime, Notifier: New(Config{
 		Settings: a, Self: record.Member{Name: "a"}, File: filepath.Join(t.TempDir(), "alarms.json"),
 		See: func() (View, bool) { return full, true }, Log: slog.New(slog.DiscardHandler),

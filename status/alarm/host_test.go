@@ -13,6 +13,7 @@ import (
 	"kineshim/internal/config"
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/status/healthtest"
 )
 
 // sharedHost adds the host's notifier to a world's witness. The cluster has the second of its two channels too.
@@ -141,7 +142,7 @@ func TestHost_ChannelsThatTheServersLackHearOfAnOutageOnce(t *testing.T) {
 func TestHost_UnsupportedDiskTroubleNeitherOpensNorClosesAnAlarm(t *testing.T) {
 	h := &sharedHost{world: newWorld(t, "abw")}
 	witness := h.members["w"]
-	witness.data = []health.Condition{healthcode.Disk("w", true)}
+	witness.data = []health.Condition{healthtest.FullDisk("w")}
 	witness.data[0].Unsupported = true
 	h.receives()
 

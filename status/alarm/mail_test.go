@@ -18,9 +18,8 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/health"
-	"kineshim/internal/health/healthcode"
 	"kineshim/internal/record"
-	"kineshim/status/words"
+	"kineshim/status/healthtest"
 )
 
 // hostile is a message with texts that would do harm if they were interpreted.
@@ -154,7 +153,7 @@ func TestMailer_LocalServerNeedsNoCA(t *testing.T) {
 
 // One mailbox no longer exists. The other recipients still get the message, exactly once.
 func TestMailer_RejectedRecipientDoesNotBlockOthers(t *testing.T) {
-	diskFull := View{Record: &record.Record{}, Report: words.Say(health.Report{healthcode.Disk("a", true)})}
+	diskFull := View{Record: &record.Record{}, Report: health.Report{healthtest.FullDisk("a")}}
 	for _, c := range []struct {
 		to   []string
 		want int // messages

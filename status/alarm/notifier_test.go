@@ -295,7 +295,7 @@ func TestNotifier_StoresOpenIncidentOnce(t *testing.T) {
 	free := 100
 	a.cfg.See = func() (View, bool) {
 		free--
-		return View{Record: &w.rec, Report: health.Report{healthcode.Disk("a", true).Because(fmt.Sprint(free, " MiB"))}}, true
+		return View{Record: &w.rec, Report: health.Report{healthtest.FullDisk("a").Because(fmt.Sprint(free, " MiB"))}}, true
 	}
 	w.pass(2 * time.Minute)
 	w.expect("a disk wrong")

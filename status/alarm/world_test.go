@@ -137,7 +137,7 @@ func (s *simulated) collect() health.Report {
 	w, name := s.world, s.self.Name
 	own, members := slices.Clone(s.data), []collector.Member{}
 	if s.disk {
-		own = append(own, healthcode.Disk(name, true))
+		own = append(own, healthtest.FullDisk(name))
 	}
 	own = append(own, health.Pass(healthcode.DiskTrouble, name))
 	serving, alone := false, true
@@ -149,12 +149,12 @@ func (s *simulated) collect() health.Report {
 		}
 		serving = serving || o.serves && !o.dead && (o == s || s.reaches(o))
 		if o != s && s.reaches(o) && o.disk {
-			own = append(own, healthcode.Disk(other.Name, true))
+			own = append(own, healthtest.FullDisk(other.Name))
 		} else if o != s && !s.reaches(o) {
 			own = append(own, health.Unsure(healthcode.DiskTrouble, other.Name, nil))
 		}
 		if members = append(members, m); o != s && !m.Answered {
-			own = append(own, healthcode.Unreachable(other.Name, m.Server).Wait("wait: it may return", "", ""))
+			own = append(own, healthtest.Unreachable(other.Name, m.Server).Wait("wait: it may return", "", ""))
 		}
 	}
 	if s.self.Role == record.Data || alone {
@@ -163,9 +163,9 @@ func (s *simulated) collect() health.Report {
 			datastore = health.Fail(health.DatastoreUnavailable, "", nil).Say("unavailable").Do("look")
 		}
 		if w.remote && s.self.Role == record.Witness {
-			datastore = healthcode.UnreachableSite(name)
+			datastore = healthtest.UnreachableSite(name)
 		}
-		own = append(own, datastore, healthcode.Failover("a", "b", w.armed && serving).Wait("wait: a moment", "", ""))
+		own = append(own, datastore, healthtest.Failover(w.armed && serving).Wait("wait: a moment", "", ""))
 	}
 	if s.self.Role == record.Data {
 		own = slices.Concat(w.observed, own, healthy)

@@ -1,10 +1,13 @@
 package checks
 
 import (
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"kineshim/internal/health/observed"
 	"kineshim/status/monitor"
 )
 
@@ -25,15 +28,11 @@ func TestCertificates_NamesTheOverdueOnes(t *testing.T) {
 			"clients|member a"},
 		{"not known", map[string]monitor.Certificate{"member a": {}}, ""},
 	} {
-		f := Certificates("a", c.all, now)
-		if f.Fails() != (c.want != "") {
-			t.Errorf("%s: %+v", c.name, f)
-			continue
-		}
-		for name := range strings.SplitSeq(c.want, "|") {
-			if !strings.Contains(strings.Join(f.Details, "\n"), name) {
-				t.Errorf("%s: no %q in %q", c.name, name, f.Details)
-			}
+		got := Certificates("a", c.all, now)
+		overdue, _ := got.Params.(observed.OverdueCertificates)
+		names := strings.Join(slices.Sorted(maps.Keys(overdue.Ends)), "|")
+		if got.Fails() != (c.want != "") || names != c.want {
+			t.Errorf("%s: Certificates() = %+v, want %q", c.name, got, c.want)
 		}
 	}
 }

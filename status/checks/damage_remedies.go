@@ -11,6 +11,7 @@ import (
 	"kineshim/internal/damage/scope"
 	"kineshim/internal/process/service"
 	pb "kineshim/proto"
+	"kineshim/status/words"
 )
 
 // damageRemedies returns the ways to get good data again. Those that lose writes come last. An alarm
@@ -50,7 +51,7 @@ func (v view) onlyCopyDamaged(primary, standby *pb.NodeStatus) []string {
 	if canBePromoted || v.GetOtherMayServe() {
 		return steps
 	}
-	return append(steps, v.lastResort())
+	return append(steps, words.LastResort(v.lastResort()))
 }
 
 // hasOnlyCorruptWAL reports whether a forced promotion makes the standby serve. A node that has lost
@@ -78,7 +79,7 @@ func standbyRepair(primary, standby *pb.NodeStatus) []string {
 	case source.GetRepairObstacle() == pb.RepairUnverified:
 		return afterFailure(p+" must pass a scrub before its data replaces the copy on "+s, source)
 	case rejoinFailure(standby) != "":
-		return []string{fixRejoin(s, rejoinFailure(standby))}
+		return []string{words.FixRejoin(s, rejoinFailure(standby))}
 	}
 	return []string{fmt.Sprintf("wait: the damaged data on %s is replaced automatically by a copy from %s", s, p)}
 }
@@ -202,7 +203,7 @@ func restoreKeys(primary string) string {
 // choicesWithoutGoodCopy is for a primary whose own databases are damaged. Each may lose writes.
 func (v view) choicesWithoutGoodCopy(primary, standby *pb.NodeStatus) (out []string) {
 	p, s := primary.GetName(), standby.GetName()
-	force := v.forceInstead(p, s)
+	force := words.ForceInstead(v.forceInstead(p, s))
 	backup := "or use the backup: "
 	switch {
 	case damageOf(standby) > scope.Applications:

@@ -1,125 +1,69 @@
 package checks
 
 import (
-	"fmt"
-	"slices"
-	"strings"
-
-	"kineshim/internal/cli/witnesspipe"
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
-	"kineshim/internal/netio/dialfailure"
+	"kineshim/internal/health/observed"
 	pb "kineshim/proto"
 )
 
 func (v view) reachable(n *pb.NodeStatus) health.Condition {
-	if n.GetReachable() || n.GetSelf() || v.isArmed() {
-		return health.Pass(healthcode.MemberUnreachable, n.GetName())
+	fail := func(params any) health.Condition {
+		return health.Fail(healthcode.MemberUnreachable, n.GetName(), params)
 	}
-	if leader := n.GetUnreachableFrom(); leader != "" {
-		return cutLink(leader, n.GetName())
-	}
-
-	failure := dialfailure.Failure{Kind: dialfailure.Kind(n.GetDialFailure()), Address: n.GetDialAddress()}
-	dialed := dialfailure.Member{Name: n.GetName(), Server: n.GetRole() != pb.WitnessRole, Remote: n.GetRemote()}
-	if v.GetOtherMayServe() && dialed.Server && !n.GetState().GetLeaving() {
-		return cutLink(v.GetNode(), n.GetName()).Because(failure.Evidence())
-	}
-
-	c := healthcode.Unreachable(n.GetName(), dialed.Server)
-	if n.GetRemote() {
-		c.Remedy = slices.Insert(c.Remedy, 0, "check this site's uplink, and that it reaches "+n.GetRemoteAddress())
-	}
+	dial := observed.Dial{From: v.GetNode(), Address: n.GetDialAddress(), Failure: n.GetDialFailure()}
+	isWitness := n.GetRole() == pb.WitnessRole
 
 	switch {
-	case !n.GetState().GetLeaving():
-		return failure.Explain(c, v.GetNode(), dialed)
-	case n.GetHeardMs() >= healthcode.Lookup(c.Code).Grace.Milliseconds():
-		c.Summary = n.GetName() + " is unreachable, because it was shut down."
-		c.Remedy = []string{
-			fmt.Sprintf("switch %s on. If it is running, on %[1]s: systemctl status kineshim", n.GetName()),
-		}
-	default:
-		c.Summary = n.GetName() + " was shut down."
-		c.Remedy = []string{
-			fmt.Sprintf("if %s is restarting, wait. Otherwise, on %[1]s: systemctl start kineshim", n.GetName()),
-		}
+	case n.GetReachable() || n.GetSelf() || v.isArmed():
+		return health.Pass(healthcode.MemberUnreachable, n.GetName())
+	case n.GetUnreachableFrom() != "":
+		return fail(observed.CutLink{Dial: observed.Dial{From: n.GetUnreachableFrom()}})
+	case n.GetState().GetLeaving():
+		reboot := healthcode.Lookup(healthcode.MemberUnreachable).Grace
+		return fail(observed.ShutDown{Overdue: n.GetHeardMs() >= reboot.Milliseconds()})
+	case v.GetOtherMayServe() && !isWitness:
+		return fail(observed.CutLink{Dial: dial})
 	}
-	return c
-}
-
-// cutLink is for a member that the third one still reaches, and so needs no restart or replacement.
-func cutLink(from, to string) health.Condition {
-	return health.Fail(healthcode.MemberUnreachable, to, nil).Say("%s is unreachable from %s.", to, from).Do(checkLink(from, to))
-}
-
-func checkLink(from, to string) string {
-	return fmt.Sprintf("check the network and firewall between %s and %s", from, to)
+	return fail(observed.Unreachable{Witness: isWitness, RemoteAddress: n.GetRemoteAddress(), Dial: dial})
 }
 
 func (v view) included(n *pb.NodeStatus) health.Condition {
-	name := n.GetName()
-	switch exclusion := healthcode.Exclusion(n.GetExclusion()); {
-	case n.GetState().GetVoid() != "" && (n.GetReachable() || n.GetSelf()):
-		return health.Fail(healthcode.MemberExcluded, name, nil).Say("%s is no longer a member of the cluster.", name).
-			Do(fmt.Sprintf("replace %s, on the other server: shimctl node replace %[1]s. If no other data node is left: "+
-				"on %[1]s, shimctl serve --alone --force", name))
-	case exclusion == "" || v.isArmed():
-		return health.Pass(healthcode.MemberExcluded, name)
-	case exclusion == healthcode.NotJoined && n.GetRemote():
-		return health.Fail(healthcode.MemberExcluded, name, nil).Say("%s has not joined yet.", name).Do(
-			fmt.Sprintf("join %s, on either server: %s", name, witnesspipe.Command(n.GetRemoteAddress(), false)),
-			fmt.Sprintf("if that has succeeded, check that raftwitness is running, and that the firewalls admit "+
-				"connections to %s", n.GetRemoteAddress()))
-	case exclusion == healthcode.NotJoined:
-		program, replace := "kineshim", "shimctl node replace"
-		if n.GetRole() == pb.WitnessRole {
-			program, replace = "raftwitness", "shimctl witness replace"
-		}
-		return health.Fail(healthcode.MemberExcluded, name, nil).Say("%s has not joined yet.", name).
-			Do(fmt.Sprintf("join %s: on its machine, run the command that %s printed (%s join)", name, replace, program))
-	}
+	fail := func(params any) health.Condition { return health.Fail(healthcode.MemberExcluded, n.GetName(), params) }
+	exclusion := healthcode.Exclusion(n.GetExclusion())
 
-	c := health.Fail(healthcode.MemberExcluded, name, nil).Say("%s takes no part in the cluster.", name)
-	explanation := name + ": " + n.GetHealth()
-	if v.lacksMajority() && !v.GetServing() { // it usually advises a replacement, which needs a majority
-		return c.Because(explanation)
+	switch {
+	case n.GetState().GetVoid() != "" && (n.GetReachable() || n.GetSelf()):
+		return fail(observed.VoidServer{})
+	case exclusion == "" || v.isArmed():
+		return health.Pass(healthcode.MemberExcluded, n.GetName())
+	case exclusion == healthcode.NotJoined:
+		return fail(observed.NotJoined{Witness: n.GetRole() == pb.WitnessRole, RemoteAddress: n.GetRemoteAddress()})
 	}
-	return c.Do(explanation)
+	return fail(observed.RefusedMember{Reason: n.GetHealth(), LacksMajority: v.lacksMajority() && !v.GetServing()})
 }
 
 func (v view) postgres(n *pb.NodeStatus) health.Condition {
 	name, s := n.GetName(), n.GetState()
-	role, p := s.GetRole(), s.GetProgress()
-	if failure := rejoinFailure(n); role == "standby" && failure != "" && name != v.GetPrimary() && !v.isArmed() {
-		return health.Fail(healthcode.PostgresNotReady, name, nil).Say("PostgreSQL on %s can't rejoin yet.", name).
-			Because(name+": "+failure).
-			Wait("wait: "+name+" retries automatically", fixRejoin(name, failure), "")
-	}
-	if role == "primary" || role == "standby" || v.isArmed() {
-		return health.Pass(healthcode.PostgresNotReady, name)
-	}
-	c := health.Fail(healthcode.PostgresNotReady, name, nil).Say("PostgreSQL on %s is %s.", name, role)
-	readLog := fmt.Sprintf("read kineshim's log on %s (journalctl -u kineshim)", name)
-	wait := fmt.Sprintf("PostgreSQL on %s is %s", name, role)
+	role, reason := s.GetRole(), s.GetRoleReason()
+	fail := func(params any) health.Condition { return health.Fail(healthcode.PostgresNotReady, name, params) }
+
 	switch {
+	case role == "standby" && rejoinFailure(n) != "" && name != v.GetPrimary() && !v.isArmed():
+		return fail(observed.FailedRejoin{Reason: reason})
+	case role == "primary" || role == "standby" || v.isArmed():
+		return health.Pass(healthcode.PostgresNotReady, name)
 	case s.GetSnapshotPending() && (role == "stopped" || role == "starting"):
-		return v.awaitTransaction(c, n)
-	case (role == "absent" || role == "stopped") && s.GetRoleReason() != "", role == "starting" && s.GetStartFailed():
-		return c.Because(name + ": " + s.GetRoleReason()).Do(readLog + ": it retries automatically and logs each failure")
-	case role == "absent":
-		wait = name + " gets its data as soon as there is a primary"
-	case role == "broken":
-		wait = name + " re-clones its data from the primary automatically"
-	case role == "cloning" || role == "rewinding":
-		wait = fmt.Sprintf("%s is %s and will be paired again automatically", name, role)
+		return fail(observed.PendingSnapshot{
+			Role: role, Reason: reason, Primary: v.OtherData(name), Serving: v.GetServing(),
+		})
 	}
-	stuck := strings.TrimSuffix(fmt.Sprintf("PostgreSQL on %s is still %s (%s)", name, role, s.GetRoleReason()), " ()") +
-		": " + readLog
-	if role != "absent" && role != "broken" { // those wait for a primary, not for the disk
-		stuck += ", and check its disks and mounts (dmesg)"
-	}
-	return c.Wait("wait: "+wait, stuck, fmt.Sprint(role, p.GetStep(), p.GetDoneBytes()))
+
+	isHeldBack := (role == "absent" || role == "stopped") && reason != ""
+	return fail(observed.IdlePostgres{
+		Role: role, Reason: reason, Failing: isHeldBack || (role == "starting" && s.GetStartFailed()),
+		Step: s.GetProgress().GetStep(), DoneBytes: s.GetProgress().GetDoneBytes(),
+	})
 }
 
 // rejoinFailure returns the error that keeps a standby from starting, streaming or being repaired;
@@ -134,44 +78,22 @@ func rejoinFailure(n *pb.NodeStatus) string {
 	return ""
 }
 
-func fixRejoin(node, failure string) string {
-	return fmt.Sprintf("fix what keeps %s from rejoining, which it retries automatically: %s", node, failure)
-}
-
 func (v view) takeover(n *pb.NodeStatus) health.Condition {
-	name := n.GetName()
-	if len(n.GetState().GetTakeoverProblems()) == 0 || !n.GetInSync() || v.isArmed() {
-		return health.Pass(healthcode.TakeoverBlocked, name)
-	}
-	return health.Fail(healthcode.TakeoverBlocked, name, nil).Say("%s could not take over.", name).
-		Do(fmt.Sprintf("if this persists, on %s: sudo shimctl doctor", name))
+	isBlocked := len(n.GetState().GetTakeoverProblems()) > 0 && n.GetInSync() && !v.isArmed()
+	return health.FailIf(isBlocked, healthcode.TakeoverBlocked, n.GetName(), observed.BlockedTakeover{})
 }
 
 func (view) disk(n *pb.NodeStatus) health.Condition {
 	name, s := n.GetName(), n.GetState()
-	if !s.GetDiskFailing() && !s.GetDiskLow() && !s.GetDiskFull() {
-		return health.Pass(healthcode.DiskTrouble, name)
+	if s.GetDiskFailing() {
+		return health.Fail(healthcode.DiskTrouble, name, observed.UnwritableDisk{Reason: s.GetDiskTrouble()})
 	}
-	return healthcode.Disk(name, !s.GetDiskFailing()).Because(name + ": " + s.GetDiskTrouble())
+	return health.FailIf(s.GetDiskLow() || s.GetDiskFull(), healthcode.DiskTrouble, name,
+		observed.FullDisk{Reason: s.GetDiskTrouble()})
 }
 
 func (view) lostWrites(n *pb.NodeStatus) health.Condition {
-	name, saved := n.GetName(), n.GetState().GetLostWrites()
-	if saved == "" {
-		return health.Pass(healthcode.WritesLost, name)
-	}
-
-	var summary string
-	detail := fmt.Sprintf("%s has saved %s", name, saved)
-	switch n.GetState().GetLostWritesDoubt() {
-	case pb.DoubtNone:
-		summary, detail = "Writes were lost, and %s has saved them.", "WRITES WERE LOST: "+detail
-	case pb.DoubtInFlight:
-		summary, detail = "%s has saved writes that were probably never acknowledged.", detail+". "+pb.InFlightExplanation
-	default:
-		summary, detail = "Writes may have been lost, and %s has saved what it had.", "WRITES MAY HAVE BEEN LOST: "+detail
-	}
-
-	return health.Fail(healthcode.WritesLost, name, nil).Say(summary, name).Because(detail).
-		Do(fmt.Sprintf("on %s: sudo shimctl lost-writes list, and then recover or discard them", name))
+	saved, doubt := n.GetState().GetLostWrites(), n.GetState().GetLostWritesDoubt()
+	return health.FailIf(saved != "", healthcode.WritesLost, n.GetName(),
+		observed.LostWrites{Saved: saved, Certain: doubt == pb.DoubtNone, InFlight: doubt == pb.DoubtInFlight})
 }

@@ -1,50 +1,44 @@
 package checks
 
 import (
-	"fmt"
 	"slices"
-	"time"
 
 	"kineshim/internal/damage/scope"
-	"kineshim/internal/health"
-	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	pb "kineshim/proto"
 )
 
-// This is the plan for a cluster without a serving primary; see health.Condition.AsPlan. A last resort
-// is offered only where package control accepts it.
-
-// longElection is longer than an election takes on the slowest supported disks.
-const longElection = 20 * time.Second
-
-// withPlan adds the advice to an outage.
-func (v view) withPlan(c health.Condition) health.Condition {
-	// A refused server is running and has its data, so nothing has to be given up.
-	if refused := RefusedServer(v.StatusResponse); refused != nil {
-		return healthcode.AsPlan(c.Do(UpgradeRefused(refused)), "")
+// outage returns the plan for a cluster without a serving primary. A last resort is offered only where
+// package control accepts it.
+func (v view) outage() observed.Outage {
+	o := observed.Outage{
+		Self: v.GetNode(), Other: v.OtherData(v.GetNode()), Witness: v.WitnessName(),
+		Primary: v.GetPrimary(), Standby: v.OtherData(v.GetPrimary()),
+		Uninitialized: v.GetPrimary() == "" && !v.Member(v.GetNode()).GetState().GetDataComplete(),
+		Reasons:       v.GetNotArmed(),
 	}
 
-	isNew := v.GetPrimary() == "" && !v.Member(v.GetNode()).GetState().GetDataComplete()
+	// A refused server is running and has its data, so nothing has to be given up.
+	if refused, ok := RefusedServer(v.StatusResponse); ok {
+		o.SafeStep, o.Refused = observed.UpgradeServer, refused
+		return o
+	}
 
 	switch {
 	case v.isElecting():
-		c = c.Do("a majority is running, but has no leader yet. If this persists: sudo shimctl doctor").
-			IfLasting(longElection, "check the disks of all members (dmesg, iostat): an election must write to them")
-	case isNew && v.lacksMajority():
-		c = c.Do("start kineshim on the server where kineshim init was run, and on at least one other member")
+		o.SafeStep = observed.AwaitElection
+	case o.Uninitialized && v.lacksMajority():
+		o.SafeStep = observed.StartNewCluster
 	case v.lacksMajority():
-		c = c.Do(v.regainMajority())
+		o.SafeStep = v.regainMajority()
 	default:
-		c = c.Do(v.regainPrimary())
+		o.SafeStep = v.regainPrimary()
 	}
 
-	if len(c.Remedy) == 0 {
-		c = waitBriefly(c)
+	if !o.Uninitialized {
+		o.LastResort = v.lastResort()
 	}
-	if isNew {
-		return c
-	}
-	return healthcode.AsPlan(c, v.lastResort())
+	return o
 }
 
 // isElecting reports whether a majority is running without a leader.
@@ -57,114 +51,117 @@ func (v view) reachesAnother() bool {
 	return slices.ContainsFunc(v.GetNodes(), func(n *pb.NodeStatus) bool { return n.GetReachable() && !n.GetSelf() })
 }
 
-// regainMajority is the safe step of a server that is on its own; "" if no member can return.
+// regainMajority is the safe step of a server that is on its own.
 //
 // The other server is always enough. The witness may not be: it can have a newer record, by which
 // the reporting server lacks writes.
-func (v view) regainMajority() string {
-	self, other, witness := v.GetNode(), v.OtherData(v.GetNode()), v.WitnessName()
-	otherIsOut, witnessIsOut := v.Member(other).GetExclusion() != "", v.Member(witness).GetExclusion() != ""
+func (v view) regainMajority() observed.SafeStep {
+	other := v.OtherData(v.GetNode())
+	otherIsOut, witnessIsOut := v.Member(other).GetExclusion() != "", v.Member(v.WitnessName()).GetExclusion() != ""
 
-	const onlyOne = "bring back %s: %s needs it for a majority"
 	switch {
 	case otherIsOut && witnessIsOut:
-		return ""
+		return observed.NoSafeStep
 	case otherIsOut:
-		return fmt.Sprintf(onlyOne, witness, self)
+		return observed.ReturnWitness
 	case witnessIsOut:
-		return fmt.Sprintf(onlyOne, other, self)
+		return observed.ReturnOther
 	case v.onlyInSync() == other:
-		return fmt.Sprintf("%s. If that is impossible, bring back %s for a majority, and read the status again",
-			bringBack(other), witness)
+		return observed.ReturnOtherFirst
 	}
-	return fmt.Sprintf("bring back %s or %s, preferably %[1]s: %[3]s needs one of them for a majority",
-		other, witness, self)
+	return observed.ReturnEither
 }
 
-// regainPrimary is the safe step if there is a majority; "" if a failover or a start will follow.
-func (v view) regainPrimary() string {
+// regainPrimary is the safe step if there is a majority.
+func (v view) regainPrimary() observed.SafeStep {
 	primary, standby := v.servers()
 
 	switch {
 	case v.standbyNeedsPrimary():
-		return needsPrimary(primary.GetName(), standby.GetName())
+		return observed.ReturnPrimaryForTransaction
 	case v.soloPrimaryFailsToStart():
-		return fmt.Sprintf("fix what keeps PostgreSQL on %s from starting: %s", primary.GetName(),
-			hasEveryWrite(primary.GetName()))
+		return observed.FixSoloPrimary
 	case primary == nil || primary.GetReachable():
-		return ""
+		return observed.AwaitPrimary
 	case v.onlyInSync() == primary.GetName():
-		return bringBack(primary.GetName())
+		return observed.ReturnSoloPrimary
 	case standby.GetState().AwaitsWALCheck():
-		return fmt.Sprintf("bring back %s, or wait for the check on %s. If that keeps failing, fix its cause",
-			primary.GetName(), standby.GetName())
+		return observed.ReturnPrimaryOrAwaitCheck
 	case v.GetPaused():
-		return fmt.Sprintf("bring back %s, or let %s take over: sudo shimctl resume", primary.GetName(), standby.GetName())
+		return observed.ReturnPrimaryOrResume
 	}
-	return ""
+	return observed.AwaitPrimary
 }
 
-// lastResort returns the least destructive way to serve again without the safe step; "" if there is none.
-func (v view) lastResort() string {
+// lastResort returns the least destructive way to serve again without the safe step.
+func (v view) lastResort() observed.LastResort {
 	primary, standby := v.servers()
 
 	switch {
 	case v.lacksMajority():
 		return v.withoutBothOthers()
 	case primary == nil:
-		return ""
+		return observed.LastResort{}
 	case !primary.GetReachable():
 		return v.withoutPrimary(primary, standby)
 	case v.standbyNeedsPrimary(), v.soloPrimaryFailsToStart():
-		return fmt.Sprintf("only if %s can't be repaired, give up the writes that %s lacks: %s",
-			primary.GetName(), standby.GetName(), v.forceInstead(primary.GetName(), standby.GetName()))
+		return v.forceInstead(primary.GetName(), standby.GetName())
 	}
-	return ""
+	return observed.LastResort{}
 }
 
-// withoutBothOthers is the last resort of a server that is on its own. It never includes --force: the
-// command asks for that itself, after it has shown the loss.
-func (v view) withoutBothOthers() string {
-	self := v.Member(v.GetNode())
-	other := v.OtherData(self.GetName())
+// withoutBothOthers is the last resort of a server that is on its own.
+func (v view) withoutBothOthers() observed.LastResort {
+	self, other := v.GetNode(), v.OtherData(v.GetNode())
 
 	switch {
-	case hasUsableCopy(self):
-		return fmt.Sprintf("only if %s, give up any writes that %s lacks (the command first shows the loss, and how "+
-			"to confirm it). On %[2]s: sudo shimctl serve --alone", healthcode.BothLost(other, v.WitnessName()), self.GetName())
-	case self.GetName() == v.GetPrimary(): // the remedy for its damage has the choices
-		return ""
+	case hasUsableCopy(v.Member(self)):
+		return observed.LastResort{Kind: observed.ServeAlone, Lost: other, AlsoLost: v.WitnessName(), Survivor: self}
+	case self == v.GetPrimary(): // the remedy for its damage has the choices
+		return observed.LastResort{}
 	}
-	return healthcode.RecoverFromBackup(other + " is permanently lost")
+	return observed.LastResort{Kind: observed.RecoverFromBackup, Lost: other}
 }
 
 // withoutPrimary is the last resort of a standby that reaches only the witness.
-func (v view) withoutPrimary(primary, standby *pb.NodeStatus) string {
-	lost, state := primary.GetName()+" is permanently lost", standby.GetState()
+func (v view) withoutPrimary(primary, standby *pb.NodeStatus) observed.LastResort {
 	if !hasUsableCopy(standby) {
-		return healthcode.RecoverFromBackup(lost)
+		return observed.LastResort{Kind: observed.RecoverFromBackup, Lost: primary.GetName()}
 	}
 
+	state := standby.GetState()
 	waits := state.GetSnapshotPending() || state.AwaitsWALCheck()
 	takesOver := standby.GetInSync() && !waits && damageOf(standby) <= scope.Applications
 	isPromotable := state.GetRole() == "standby" || state.GetSnapshotPending()
 	if takesOver || !isPromotable || v.GetLeader() == "" {
-		return ""
+		return observed.LastResort{}
 	}
-	return fmt.Sprintf("only if %s, give up the writes that %s lacks (the command first shows the loss). "+
-		"On %[2]s: sudo shimctl promote %[2]s --force", lost, standby.GetName())
+	return observed.LastResort{Kind: observed.PromoteByForce, Lost: primary.GetName(), Survivor: standby.GetName()}
 }
 
-// forceInstead is the remedy that replaces a running primary with a standby that isn't in sync.
-func (v view) forceInstead(primary, standby string) string {
-	steps := fmt.Sprintf("stop kineshim on %s, and on %s run shimctl promote %[2]s --force "+
-		"(first shows what would be lost)", primary, standby)
+// forceInstead replaces a running primary with a standby that isn't in sync.
+func (v view) forceInstead(primary, standby string) observed.LastResort {
+	resort := observed.LastResort{Kind: observed.ReplacePrimary, Lost: primary, Survivor: standby}
 
 	// Without the primary, the standby needs the witness for a majority.
-	if witness := v.Member(v.WitnessName()); witness != nil && !witness.GetReachable() {
-		return fmt.Sprintf("bring back %s, %s", witness.GetName(), steps)
+	if witness := v.Member(v.WitnessName()); !witness.GetReachable() {
+		resort.DownWitness = witness.GetName()
 	}
-	return steps
+	return resort
+}
+
+// standbyNeedsPrimary reports whether a standby is in sync, but can't take over from a primary that is down,
+// because its PostgreSQL needs the end of a transaction to start.
+func (v view) standbyNeedsPrimary() bool {
+	primary, standby := v.servers()
+	if !standby.GetReachable() || !standby.GetInSync() || !standby.GetState().GetSnapshotPending() {
+		return false
+	}
+
+	state := primary.GetState()
+	lacksData := state.GetRole() == "absent" || state.GetRole() == "broken"
+	cannotServe := state.GetStartFailed() || lacksData || damageOf(primary) > scope.Applications
+	return !primary.GetReachable() || cannotServe
 }
 
 // hasUsableCopy reports whether an operator can make the server serve its data.
@@ -196,10 +193,4 @@ func (v view) onlyInSync() string {
 		return inSync[0]
 	}
 	return ""
-}
-
-func bringBack(server string) string { return "bring back " + server + ": " + hasEveryWrite(server) }
-
-func hasEveryWrite(server string) string {
-	return "only " + server + " is guaranteed to have every acknowledged write"
 }

@@ -28,11 +28,11 @@ func TestSplit_OtherServersReportAddsNoAdvice(t *testing.T) {
 	for _, c := range []struct{ own, other bool }{{true, false}, {false, true}, {false, false}} {
 		st, now := splitStatus("a", "b", c.own), time.Now()
 		members := Members(st)
-		members[1].Answered, members[1].Report = true, Report(splitStatus("b", "a", c.other))
+		members[1].Answered, members[1].Report = true, collect(splitStatus("b", "a", c.other))
 
 		collector := collector.Collector{Self: "a"}
 		r := collector.Collect(now, Datastore(st, now), members)
-		own := view{st, now}.splitAdvice(st.Nodes[0])
+		own := collect(st).Get(healthcode.ClusterSplit, "a").Remedy
 		for _, step := range members[1].Report.Get(healthcode.ClusterSplit, "b").Remedy {
 			if slices.Contains(r.Do(), step) && !slices.Contains(own, step) {
 				t.Errorf("majorities %+v: the status on a advises %q, beside %q", c, step, own)

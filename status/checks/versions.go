@@ -7,6 +7,7 @@ import (
 
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/internal/version"
 	pb "kineshim/proto"
 )
@@ -30,33 +31,21 @@ func RequireRecentVersions(st *pb.StatusResponse) error {
 		"see docs/operate/upgrade.md#from-an-older-release", strings.Join(tooOld, "; "), version.Oldest)
 }
 
-// RefusedServer returns the server that the reporting one refuses for its version; nil if there is none.
-func RefusedServer(st *pb.StatusResponse) *pb.NodeStatus {
-	if other := st.Member(st.OtherData(st.GetNode())); healthcode.Exclusion(other.GetExclusion()) == healthcode.TooOld {
-		return other
+// RefusedServer returns the server that the reporting one refuses for its version, if there is one.
+func RefusedServer(st *pb.StatusResponse) (_ observed.RefusedVersion, found bool) {
+	other := st.Member(st.OtherData(st.GetNode()))
+	if healthcode.Exclusion(other.GetExclusion()) != healthcode.TooOld {
+		return observed.RefusedVersion{}, false
 	}
-	return nil
-}
-
-// UpgradeRefused is the remedy for RefusedServer.
-func UpgradeRefused(server *pb.NodeStatus) string {
-	remedy := version.Remedy(server.GetName())
-	if server.GetState().GetGateOpen() {
-		return remedy + ". The datastore is unavailable meanwhile"
-	}
-	return remedy
+	return observed.RefusedVersion{
+		Server: other.GetName(), Version: other.GetVersion(), Serving: other.GetState().GetGateOpen(),
+	}, true
 }
 
 func (v view) current(n *pb.NodeStatus) health.Condition {
-	name := n.GetName()
-	outdated := health.Fail(healthcode.MemberOutdated, name, nil).Say("%s runs a version that is too old.", name)
-
-	switch {
-	case n == RefusedServer(v.StatusResponse):
-		return outdated.Because(version.Describe(name, n.GetVersion())).Do(UpgradeRefused(n))
-	case n.IsOutdated(v.StatusResponse):
-		return outdated.Do(fmt.Sprintf(
-			"install the other members' version on %s and restart it, so that it can rejoin (shimctl upgrade-check)", name))
+	if refused, ok := RefusedServer(v.StatusResponse); ok && refused.Server == n.GetName() {
+		return health.Fail(healthcode.MemberOutdated, n.GetName(), refused)
 	}
-	return health.Pass(healthcode.MemberOutdated, name)
+	return health.FailIf(n.IsOutdated(v.StatusResponse), healthcode.MemberOutdated, n.GetName(),
+		observed.OutdatedMember{})
 }

@@ -12,6 +12,7 @@ import (
 	"kineshim/internal/health"
 	"kineshim/internal/health/appstatus"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/status/words"
 )
 
@@ -216,7 +217,9 @@ func (col *Collector) age(c *health.Condition, now time.Time, outage bool) {
 		limit = shortPatience
 	}
 	if c.Waiting && c.Escalation.IfStuck != "" && (now.Sub(a.advanced) > limit || c.Age > maxPatience) {
-		c.Waiting, c.Remedy = false, []string{c.Escalation.IfStuck}
+		c.Waiting = false
+		c.Fallbacks = without(c.Fallbacks, c.Escalation.IfStuck)
+		c.Remedy = append([]string{c.Escalation.IfStuck}, c.Fallbacks...)
 	}
 
 	// That late step is to replace the member, which only a serving primary accepts.
@@ -261,19 +264,19 @@ func markSymptoms(r health.Report, self string, members []Member) {
 
 // lastingUnknowns returns the result of CheckUnknown.
 func lastingUnknowns(r health.Report, result health.Condition) health.Condition {
+	overdue := r.Where(func(c health.Condition) bool {
+		isBackups := healthcode.Lookup(c.Code).Alarm == healthcode.Lookup(healthcode.BackupBehind).Alarm
+		if c.Code == healthcode.DataUnverified || (isBackups && c.Code != healthcode.BackupBehind) {
+			return c.IsDoubtful() && c.Age >= slowUnknownFor
+		}
+		return c.IsDoubtful() && c.Age >= unknownFor
+	})
+
 	result.Status, result.ImpliedBy = health.OK, ""
-	for _, c := range r {
-		limit := unknownFor
-		if c.Code == healthcode.DataUnverified || healthcode.Lookup(c.Code).Alarm == healthcode.Lookup(healthcode.BackupBehind).Alarm && c.Code != healthcode.BackupBehind {
-			limit = slowUnknownFor
-		}
-		if c.IsDoubtful() && c.Age >= limit {
-			result.Status, result.Summary = health.Failing, "A check has no result."
-			result = result.Because(health.Report{c}.Doubts()...).
-				Do("run shimctl doctor on both servers, and read the members' logs")
-		}
+	if len(overdue) > 0 {
+		result.Status, result.Params = health.Failing, observed.OverdueChecks{Checks: overdue}
 	}
-	return result
+	return words.SayOne(result)
 }
 
 // explain adds the root causes of an outage, or of failover not being armed. Their remedies replace
@@ -282,21 +285,14 @@ func explain(r health.Report, c health.Condition) health.Condition {
 	causes := r.Where(func(o health.Condition) bool {
 		return o.Fails() && o.ImpliedBy == "" && healthcode.Lookup(o.Code).Explains
 	})
-
-	var steps []string
-	waiting := true
-	for _, cause := range causes {
-		c.Fallbacks = health.Union(c.Fallbacks, cause.Fallbacks)
-		steps, waiting = health.Union(steps, cause.Remedy), waiting && cause.Waiting
+	if len(causes) == 0 {
+		return withStepsOf(c, nil)
 	}
 
-	if len(causes) > 0 {
-		c.Summary += health.CausePrefix + causes[0].Summary
-		if c.Escalation.IfStuck != "" {
-			c.Remedy, c.Waiting = nil, true
-		}
+	c = words.WithCause(c, causes[0])
+	if c.Escalation.IfStuck != "" {
+		c.Remedy, c.Fallbacks, c.Waiting = nil, nil, true
 	}
-	c.Waiting = c.Waiting && waiting
-	c.Remedy = remedyWith(c, steps)
-	return c
+	c.Waiting = c.Waiting && !slices.ContainsFunc(causes, health.Condition.NeedsAction)
+	return withStepsOf(c, causes)
 }

@@ -34,7 +34,7 @@ func TestCollect_SilenceIsNotHealthy(t *testing.T) {
 		t.Errorf("%+v", known)
 	}
 	if r := (&collector.Collector{Self: "a"}).Collect(began, healthyExcept(), cluster(nil, nil)); !r.Healthy() {
-		t.Errorf("all checks have passed: %q, %q", r.Problems().Keys(), r.Doubts())
+		t.Errorf("all checks have passed: %q, %q", r.Problems().Keys(), words.Doubts(r))
 	}
 }
 
@@ -65,8 +65,8 @@ func TestCollect_LastingUnknown(t *testing.T) {
 			health.Report{{Code: healthcode.CertificateExpiring, Subject: "b", Impact: health.Attention}}, true},
 		"b knows":                 {healthyExcept(unknown), health.Report{health.Pass(healthcode.CertificateExpiring, "b")}, false},
 		"b is an older release":   {healthyExcept(unknown), health.Report{}, false},
-		"b is known to be down":   {healthyExcept(unknown, healthcode.Unreachable("b", true)), nil, false},
-		"the witness is down too": {healthyExcept(unknown, healthcode.Unreachable("w", false)), nil, true},
+		"b is known to be down":   {healthyExcept(unknown, healthtest.Unreachable("b", true)), nil, false},
+		"the witness is down too": {healthyExcept(unknown, healthtest.Unreachable("w", false)), nil, true},
 	} {
 		collector := collector.Collector{Self: "a"}
 		early := collector.Collect(began, c.own, cluster(c.b, nil)).Get(healthcode.CheckUnknown, "")
@@ -79,7 +79,7 @@ func TestCollect_LastingUnknown(t *testing.T) {
 
 func TestCollect_ReturningMemberGetsTimeToReport(t *testing.T) {
 	collector, unknown := collector.Collector{Self: "a"}, health.Unsure(healthcode.CertificateExpiring, "b", nil)
-	collector.Collect(began, healthyExcept(unknown, healthcode.Unreachable("b", true)), cluster(nil, nil))
+	collector.Collect(began, healthyExcept(unknown, healthtest.Unreachable("b", true)), cluster(nil, nil))
 	if r := collector.Collect(began.Add(time.Hour), healthyExcept(unknown), cluster(nil, nil)); r.Worst() != "" {
 		t.Error(r.Warnings())
 	}
@@ -100,7 +100,7 @@ func TestCollect_AdviceToWaitExpires(t *testing.T) {
 	collector := collector.Collector{Self: "a"}
 	advice := func(after time.Duration, progress string) string {
 		r := collector.Collect(began.Add(after), healthyExcept(
-			healthcode.Failover("a", "b", false).Wait("general advice", "general advice", ""),
+			healthtest.Failover(false).Wait("general advice", "general advice", ""),
 			health.Fail(healthcode.PostgresNotReady, "b", nil).Say("b is cloning.").Wait("wait", "stuck", progress)), cluster(nil, nil))
 		c := r.Get(health.FailoverNotArmed, "")
 		if !strings.HasSuffix(words.Headline(r), "Cause: b is cloning.") || c.Waiting != (c.Remedy[0] == "wait") {
@@ -134,7 +134,7 @@ func TestCollect_WitnessSpeaksOnlyForItself(t *testing.T) {
 }
 
 func TestEncode_PassesOnNothingFromOthers(t *testing.T) {
-	r := (&collector.Collector{Self: "a"}).Collect(began, nil, cluster(health.Report{healthcode.Disk("b", true)}, nil))
+	r := (&collector.Collector{Self: "a"}).Collect(began, nil, cluster(health.Report{healthtest.FullDisk("b")}, nil))
 	sent, err := health.Decode(r.Encode("a"))
 	if !r.Get(healthcode.DiskTrouble, "b").Fails() || sent.Get(healthcode.DiskTrouble, "b").Status != health.Unknown || err != nil {
 		t.Errorf("has %+v, sends %+v, %v", r.Problems(), sent.Problems(), err)
@@ -146,9 +146,25 @@ func FuzzDecode(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		theirs, _ := health.Decode(b) // an invalid one is nil
 		r := (&collector.Collector{Self: "a"}).Collect(began, nil, cluster(theirs, theirs))
-		lines := slices.Concat([]string{words.Headline(r)}, r.Why(), r.Do(), r.Warnings(), r.Doubts())
+		lines := slices.Concat([]string{words.Headline(r)}, r.Why(), r.Do(), r.Warnings(), words.Doubts(r))
 		if text := strings.Join(lines, ""); strings.ContainsAny(text, "\n\x1b") {
 			t.Errorf("%q", text)
 		}
 	})
+}
+
+func TestCollect_KeepsFallbacksMarked(t *testing.T) {
+	col := collector.Collector{Self: "a"}
+	own := healthyExcept(healthtest.Failover(false),
+		health.Fail(healthcode.PostgresNotReady, "b", nil).Wait("wait", "stuck", "").OrElse("manual", "stuck", "dmesg"),
+		health.Unsure(healthcode.DiskTrouble, "w", nil))
+	ofOldRelease := health.Report{health.Fail(healthcode.DiskTrouble, "w", nil).Do(words.NarrowDown, "dmesg")}
+
+	col.Collect(began, own, cluster(nil, ofOldRelease))
+	c := col.Collect(began.Add(time.Hour), own, cluster(nil, ofOldRelease)).Get(health.FailoverNotArmed, "")
+
+	steps, fallbacks := []string{"dmesg", "stuck"}, []string{"manual", words.NarrowDown}
+	if !slices.Equal(c.Steps(), steps) || !slices.Equal(c.Fallbacks, fallbacks) {
+		t.Errorf("steps %q, fallbacks %q; want %q, %q", c.Steps(), c.Fallbacks, steps, fallbacks)
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"kineshim/internal/health/healthcode"
 	"kineshim/status/collector"
 	"kineshim/status/healthtest"
+	"kineshim/status/words"
 )
 
 // Rolling restarts and upgrades wait for a healthy cluster.
@@ -29,7 +30,7 @@ func TestVolumeRecoveryLapsed_LeavesTheClusterHealthy(t *testing.T) {
 		collector.Collect(now.Add(-24*time.Hour), passed, members)
 
 		if r := collector.Collect(now, passed, members); !r.Healthy() {
-			t.Errorf("%s: the problems are %v, and the doubts %v", name, r.Problems().Keys(), r.Doubts())
+			t.Errorf("%s: the problems are %v, and the doubts %v", name, r.Problems().Keys(), words.Doubts(r))
 		}
 	}
 }

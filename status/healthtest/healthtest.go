@@ -6,7 +6,9 @@ import (
 
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/status/collector"
+	"kineshim/status/words"
 )
 
 // The texts of the failing condition in Report.
@@ -16,9 +18,36 @@ const (
 	Remedy  = "add the part"
 )
 
+// Failover returns FailoverNotArmed for the primary a and the standby b, without a reason or a remedy.
+func Failover(armed bool) health.Condition {
+	c := health.Fail(health.FailoverNotArmed, "", observed.InferredFailover{Primary: "a", Standby: "b", WithSite: true})
+	if armed {
+		c.Status = health.OK
+	}
+	return words.SayOne(c)
+}
+
+// Unreachable returns the condition of a member that doesn't answer.
+func Unreachable(name string, server bool) health.Condition {
+	return words.SayOne(health.Fail(healthcode.MemberUnreachable, name, observed.Unreachable{Witness: !server}))
+}
+
+// UnreachableSite returns the outage of a remote witness that hears no server.
+func UnreachableSite(witness string) health.Condition {
+	c := health.Fail(health.DatastoreUnavailable, "", observed.UnreachableSite{Witness: witness})
+	return words.SayOne(c.With(healthcode.SiteUnreachable, true))
+}
+
+// FullDisk returns the condition of a member's disk that is nearly full.
+func FullDisk(name string) health.Condition {
+	c := words.SayOne(health.Fail(healthcode.DiskTrouble, name, observed.FullDisk{}))
+	c.Details = nil
+	return c
+}
+
 // Passed returns an OK condition for each check, for the cluster and for each member.
 func Passed(members ...string) health.Report {
-	all := health.Report{healthcode.Failover("a", "b", true)}
+	all := health.Report{Failover(true)}
 	for _, check := range healthcode.Checks {
 		for _, subject := range append([]string{""}, members...) {
 			if check.Scope != healthcode.Occasional && (check.Scope == healthcode.Cluster) == (subject == "") {
@@ -31,7 +60,7 @@ func Passed(members ...string) health.Report {
 
 // Datastore returns a report that only says whether the datastore is available, and failover armed.
 func Datastore(serving, armed bool) health.Report {
-	r := health.Report{health.Pass(health.DatastoreUnavailable, ""), healthcode.Failover("a", "b", armed)}
+	r := health.Report{health.Pass(health.DatastoreUnavailable, ""), Failover(armed)}
 	if !serving {
 		r[0] = health.Fail(health.DatastoreUnavailable, "", nil).Say("DATASTORE UNAVAILABLE")
 	}

@@ -11,6 +11,7 @@ import (
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
 	"kineshim/status/collector"
+	"kineshim/status/healthtest"
 )
 
 // reportOwner is node1, with a real collector.
@@ -33,7 +34,7 @@ func (o *reportOwner) reportAfter(d time.Duration) health.Report {
 	o.now = o.now.Add(d)
 	return o.collector.Collect(o.now, o.own, []collector.Member{
 		{Name: "node1", Server: true, Primary: true},
-		{Name: "node2", Server: true, Answered: true, Age: o.otherAge, Report: health.Report{healthcode.Disk("node2", true)}},
+		{Name: "node2", Server: true, Answered: true, Age: o.otherAge, Report: health.Report{healthtest.FullDisk("node2")}},
 	})
 }
 
@@ -98,7 +99,7 @@ func TestExchange_CallerHasWhatAFullReportWouldSay(t *testing.T) {
 func TestExchange_TimeAloneChangesNothing(t *testing.T) {
 	owner := newReportOwner()
 	owner.reportAfter(0)
-	owner.own[2] = healthcode.Disk("node1", true)
+	owner.own[2] = healthtest.FullDisk("node1")
 	owner.reportAfter(time.Minute)
 	_, known, err := knownReport{}.decode(EncodeReport(owner.reportAfter(time.Second), "node1", noDigest))
 	if err != nil {
@@ -112,7 +113,7 @@ func TestExchange_TimeAloneChangesNothing(t *testing.T) {
 }
 
 func TestExchange_InvalidAnswerDropsTheKnownReport(t *testing.T) {
-	known := knownReport{"abc", health.Report{healthcode.Disk("node1", false)}}
+	known := knownReport{"abc", health.Report{healthtest.FullDisk("node1")}}
 	for _, answer := range []string{
 		``, `[`, `null`, `{}`, `{"digest":"other"}`, `{"digest":"abc","report":7}`,
 		`{"report":[],"digest":"` + strings.Repeat("x", 3000) + `"}`,

@@ -1,11 +1,12 @@
 package overview
 
 import (
+	"cmp"
 	"slices"
-	"strings"
 
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/status/words"
 )
 
 // causes groups the failing conditions by root cause. The report's order puts the worst first.
@@ -32,7 +33,7 @@ func (v view) causes() (problems, notices []Cause) {
 			problems = append(problems, cause)
 		}
 	}
-	if doubts := v.Doubts(); len(doubts) > 0 && len(problems) == 0 {
+	if doubts := words.Doubts(v.Report); len(doubts) > 0 && len(problems) == 0 {
 		problems = append(problems, Cause{State: Unknown, Summary: "Some checks have no result yet.", Details: doubts})
 	}
 	return problems, notices
@@ -119,16 +120,11 @@ func describe(root health.Condition, group health.Report, said lines) Cause {
 	return cause
 }
 
-// quiet leaves capital letters to the headline.
-var quiet = strings.NewReplacer("APPLICATIONS ARE DOWN", "Applications are down",
-	"DATASTORE UNAVAILABLE", "The datastore is unavailable", "WRITES ARE STALLED", "Writes are stalled",
-	"SITE UNREACHABLE", "The site is unreachable")
-
 func sentence(c health.Condition) string {
 	if c.Code == health.FailoverNotArmed {
 		return "The standby can't take over."
 	}
-	return quiet.Replace(c.Effect())
+	return cmp.Or(c.Effect, c.Summary)
 }
 
 // steps returns first what brings applications back without a repair, and then the repair.

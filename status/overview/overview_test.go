@@ -57,7 +57,7 @@ func generate(seed uint64) (health.Report, Facts) {
 		case random.IntN(5) == 0:
 			own = append(own, health.Unsure(c.Code, c.Subject, nil))
 		case healthcode.Lookup(c.Code).Impact == health.NotArmed || c.Code == healthcode.ServerSwitchedOff:
-			own = slices.Insert(own, 0, fail(c.Code, c.Subject), healthcode.Failover("a", "b", false))
+			own = slices.Insert(own, 0, fail(c.Code, c.Subject), healthtest.Failover(false))
 		default:
 			own = append(own, fail(c.Code, c.Subject))
 		}
@@ -208,7 +208,7 @@ func TestNew_ForecastsTheMajority(t *testing.T) {
 		f.Applications = appstatus.Applications{}
 		f.Solo = c.solo
 		f.MayLack = c.solo
-		o := New(collect(healthcode.Failover("a", "b", false), fail(healthcode.MemberUnreachable, c.away)), f)
+		o := New(collect(healthtest.Failover(false), fail(healthcode.MemberUnreachable, c.away)), f)
 		if got := fmt.Sprint(o.IfLost); !strings.Contains(got, c.want) {
 			t.Errorf("%+v: %s", c, got)
 		}

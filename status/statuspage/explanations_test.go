@@ -49,7 +49,7 @@ func TestLive_ExplainsEachFailingCode(t *testing.T) {
 // An outage also disarms failover, so both are explained side by side.
 func TestLive_ExplanationsHoldDuringOutage(t *testing.T) {
 	outage := health.Fail(health.DatastoreUnavailable, "", nil).Say("It fails.")
-	view, _ := pageOf(reportWith(outage, healthcode.Failover("a", "b", false))).live("")
+	view, _ := pageOf(reportWith(outage, healthtest.Failover(false))).live("")
 
 	if shown := fmt.Sprint(view.Clusters[0].Explanations); strings.Contains(shown, "datastore works") {
 		t.Errorf("explanations = %s", shown)

@@ -38,14 +38,14 @@ func troubles() []trouble {
 		c.Applications = names
 		return c
 	}
-	disarmed := healthcode.Failover("a", "b", false)
+	disarmed := healthtest.Failover(false)
 
 	return []trouble{
 		{[]health.Condition{fail(healthcode.MemberUnreachable, "w"), disarmed}, ""},
 		{[]health.Condition{fail(healthcode.AlarmsFailing, "b")}, ""},
 		{[]health.Condition{fail(health.DatastoreUnavailable, ""), disarmed}, "the datastore was unavailable for %d s"},
 		{[]health.Condition{fail(health.WritesStalled, ""), disarmed}, "writes were stalled for %d s"},
-		{[]health.Condition{healthcode.UnreachableSite("w"), disarmed}, "the site was unreachable from the witness for %d s"},
+		{[]health.Condition{healthtest.UnreachableSite("w"), disarmed}, "the site was unreachable from the witness for %d s"},
 		{[]health.Condition{down("shop/db")}, "shop/db was down for %d s"},
 		{[]health.Condition{down("shop/till", "shop/web")}, "applications were down for up to %d s"},
 		{[]health.Condition{down()}, "applications were down for %d s"}, // an older release names none

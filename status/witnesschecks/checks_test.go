@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"kineshim/internal/health"
+	"kineshim/internal/health/observed"
 	"kineshim/internal/pki"
 	"kineshim/internal/record"
 	"kineshim/raftwitness"
@@ -14,14 +16,13 @@ import (
 	"kineshim/status/overview"
 )
 
-func TestCertificate_AdvisesAReplacementOnlyOnceExpired(t *testing.T) {
+func TestCertificate_FailsBeforeAndAfterItsEnd(t *testing.T) {
 	end := time.Now()
 	validity := pki.Validity{NotBefore: end.AddDate(-1, 0, 0), NotAfter: end}
 
 	for after, want := range map[time.Duration]bool{-time.Hour: false, time.Hour: true} {
 		c := Certificate("witness", validity, end.Add(after))
-		advised := strings.Contains(strings.Join(c.Remedy, " "), "shimctl witness replace")
-		if !c.Fails() || advised != want {
+		if !c.Fails() || c.Params.(observed.OverdueWitnessCertificate).Expired != want {
 			t.Errorf("%v after the end: %+v", after, c)
 		}
 	}
@@ -41,7 +42,7 @@ func TestInferred_WitnessAloneGivesAPlan(t *testing.T) {
 		col, began := collector.Collector{Self: "w"}, time.Now()
 
 		for _, now := range []time.Time{began, began.Add(time.Hour)} { // some steps appear late
-			report := col.Collect(now, Inferred(rec, raftwitness.Status{}, "w", servers, nil),
+			report := col.Collect(now, Inferred(rec, raftwitness.Status{}, "w", servers, nil, nil),
 				[]collector.Member{{Name: "a", Server: true}, {Name: "b", Server: true}, {Name: "w"}})
 			facts := overview.Facts{Now: now, Witness: "w", Primary: rec.Primary, Solo: rec.Solo(), MayLack: rec.Solo(),
 				Members: []overview.Member{{Name: "a"}, {Name: "b"}, {Name: "w", Witness: true}}}
@@ -51,8 +52,12 @@ func TestInferred_WitnessAloneGivesAPlan(t *testing.T) {
 				"bring back " + rec.Primary + " and ", "check the power and network of a",
 				"check the power and network of b", "both permanently lost, give up the writes", "emergency.md",
 			}
+			plan := report.Get(health.DatastoreUnavailable, "")
 			if cause.Summary != "a is unreachable. b is unreachable." || !slices.EqualFunc(cause.Do, want, strings.Contains) {
 				t.Errorf("in sync %q: got %q, %q; want %q", inSync, cause.Summary, cause.Do, want)
+			}
+			if !slices.EqualFunc(plan.Fallbacks, want[3:], strings.Contains) {
+				t.Errorf("in sync %q: the fallbacks are %q, want %q", inSync, plan.Fallbacks, want[3:])
 			}
 		}
 	}

@@ -2,15 +2,14 @@ package witnesschecks
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"sync"
 	"time"
 
-	"kineshim/internal/bytesize"
 	"kineshim/internal/fsutil"
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/status/monitor"
 )
 
@@ -96,16 +95,9 @@ func (d *DiskWatch) Last() *monitor.WitnessDisk {
 // Condition returns the result of the last check.
 func (d *DiskWatch) Condition(self string) health.Condition {
 	state := d.Last()
-	switch {
-	case state == nil:
-		return health.Unsure(healthcode.DiskTrouble, self, nil).Say("Its free space can't be read.")
-	case state.ReadOnly:
-		return healthcode.Disk(self, false).Because(self + ": its disk is read-only. A witness that can't write doesn't vote").
-			Do("an SD card that does this is worn out: install a new one, and run shimctl witness replace")
-	case state.Low:
-		return healthcode.Disk(self, true).Because(fmt.Sprintf(
-			"%s: %s and %d inodes are free. A witness that can't write doesn't vote",
-			self, bytesize.Format(state.FreeBytes), state.FreeInodes))
+	if state == nil {
+		return health.Unsure(healthcode.DiskTrouble, self, observed.WitnessDisk{})
 	}
-	return health.Pass(healthcode.DiskTrouble, self)
+	return health.FailIf(state.Low, healthcode.DiskTrouble, self,
+		observed.WitnessDisk{ReadOnly: state.ReadOnly, FreeBytes: state.FreeBytes, FreeInodes: state.FreeInodes})
 }

@@ -1,13 +1,12 @@
 package witnesschecks
 
 import (
-	"fmt"
-	"maps"
 	"slices"
 	"time"
 
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/internal/netio/dialfailure"
 	"kineshim/internal/record"
 	"kineshim/raftwitness"
@@ -48,7 +47,7 @@ func situationOf(r *record.Record, s raftwitness.Status, self string) situation 
 // Inferred returns what the record and Raft show, if no server reports the state of the datastore. Unless
 // both are out of reach, that is only a guess.
 func Inferred(r *record.Record, s raftwitness.Status, self string, servers []alarm.Other,
-	reports map[string]health.Report) (all []health.Condition) {
+	reports map[string]health.Report, dials map[string]dialfailure.Failure) (all []health.Condition) {
 	knowsState := func(o alarm.Other) bool {
 		return reports[o.Name].Get(health.DatastoreUnavailable, "").Status != health.Unknown
 	}
@@ -56,76 +55,42 @@ func Inferred(r *record.Record, s raftwitness.Status, self string, servers []ala
 		return nil
 	}
 	if !r.Initialized() {
-		return []health.Condition{
-			health.Unsure(health.DatastoreUnavailable, "", nil).Say("This witness has not heard from the cluster yet."),
-		}
+		return []health.Condition{health.Unsure(health.DatastoreUnavailable, "", observed.WitnessWithoutRecord{})}
 	}
-	sit := situationOf(r, s, self)
-	datastore, failover := health.Pass(health.DatastoreUnavailable, ""), healthcode.Failover(r.Primary, sit.Standby, sit.Armed)
 
+	sit := situationOf(r, s, self)
 	me, _ := r.Member(self)
 	hearsSite := sit.Serving || slices.ContainsFunc(servers, func(o alarm.Other) bool { return o.Answered })
-	if me.Remote() && !hearsSite {
-		for _, o := range servers {
-			all = append(all, health.Fail(healthcode.MemberUnreachable, o.Name, nil).Say("%s is unreachable.", o.Name))
+	lostSite := me.Remote() && !hearsSite
+	unconfirmed := !lostSite && (sit.Serving || slices.ContainsFunc(servers, alarm.Other.IsActive))
+
+	var running []string
+	for _, o := range servers {
+		mayRun := sit.Serving || o.IsActive() || !sit.Unreachable[o.Name]
+		if mayRun && !lostSite {
+			running = append(running, o.Name)
+			continue
 		}
-		return append(all, healthcode.UnreachableSite(self).Because(whyApart(s)...), failover)
+		dial := observed.Dial{From: self, Address: dials[o.Name].Address, Failure: string(dials[o.Name].Kind)}
+		unreachable := observed.Unreachable{WithSite: lostSite, Dial: dial}
+		all = append(all, health.Fail(healthcode.MemberUnreachable, o.Name, unreachable))
 	}
 
-	if !sit.Armed {
-		failover = failover.Because(whyNotArmed(r, s, sit)...).Do(fmt.Sprintf("on %s: shimctl status", r.Primary))
+	datastore := health.FailIf(!sit.Serving, health.DatastoreUnavailable, "",
+		observed.InferredOutage{Primary: r.Primary, Standby: sit.Standby, Running: running, Apart: s.Apart})
+	if lostSite {
+		datastore.Params = observed.UnreachableSite{Witness: self, Apart: s.Apart}
+		datastore = datastore.With(healthcode.SiteUnreachable, true)
 	}
-	if !sit.Serving {
-		datastore = health.Fail(health.DatastoreUnavailable, "", nil).Say(
-			"DATASTORE UNAVAILABLE, as far as this witness can tell. %s was the last primary.", r.Primary).
-			Because(whyApart(s)...)
-		for _, o := range servers {
-			if o.IsActive() || !sit.Unreachable[o.Name] {
-				datastore = datastore.Do(fmt.Sprintf("on %s: shimctl status", o.Name))
-			} else {
-				all = append(all, healthcode.Unreachable(o.Name, true))
-			}
-		}
 
-		if len(all) == len(servers) {
-			datastore = healthcode.WithoutServers(datastore, r.Primary, sit.Standby)
-		} else {
-			datastore = healthcode.AsPlan(datastore, "") // only a server knows which last resort it would accept
-		}
+	failover := health.Fail(health.FailoverNotArmed, "", observed.InferredFailover{
+		Primary: r.Primary, Standby: sit.Standby, WithSite: lostSite, Unconfirmed: unconfirmed, Paused: r.Paused,
+		WitnessProblem: s.Probes[self].Problem, StandbyProblem: s.Probes[sit.Standby].Problem,
+	})
+	if sit.Armed {
+		failover.Status = health.OK
 	}
-	if sit.Serving || slices.ContainsFunc(servers, alarm.Other.IsActive) {
-		datastore.Unsupported, failover.Unsupported = true, true
-		failover.Summary += " This is unconfirmed, because no server reports its state."
-	}
+
+	datastore.Unsupported, failover.Unsupported = unconfirmed, unconfirmed
 	return append(all, datastore, failover)
-}
-
-func whyApart(s raftwitness.Status) (all []string) {
-	for _, name := range slices.Sorted(maps.Keys(s.Apart)) {
-		all = append(all, name+": "+s.Apart[name])
-	}
-	return all
-}
-
-func whyNotArmed(r *record.Record, s raftwitness.Status, sit situation) (all []string) {
-	if r.Paused {
-		all = append(all, "an operator has paused automatic failover (shimctl resume)")
-	}
-	if problem := s.Probes[sit.Witness].Problem; problem != "" {
-		all = append(all, "this witness can't vote: "+problem)
-	}
-	if problem := s.Probes[sit.Standby].Problem; problem != "" {
-		all = append(all, "the standby "+sit.Standby+" can't be elected: "+problem)
-	}
-	return all
-}
-
-// WithEvidence adds to each unreachable server how the last connection to it has failed.
-func WithEvidence(all []health.Condition, self string, failures map[string]dialfailure.Failure) []health.Condition {
-	for i, c := range all {
-		if c.Code == healthcode.MemberUnreachable {
-			all[i] = failures[c.Subject].Explain(c, self, dialfailure.Member{Name: c.Subject, Server: true})
-		}
-	}
-	return all
 }

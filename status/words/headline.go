@@ -10,29 +10,59 @@ import (
 
 // Headline returns the worst present impact with its root cause, and the state of failover.
 func Headline(r health.Report) string {
-	headline := datastoreHeadline(r)
+	parts := datastoreHeadline(r)
 
 	// For its clients, a missing virtual address is an outage, whatever else is wrong.
 	for _, c := range r {
-		if c.Code == healthcode.AddressNotHeld && c.Fails() && !strings.Contains(headline, c.Summary) {
-			headline += " " + c.Summary
+		if c.Code == healthcode.AddressNotHeld && c.Fails() {
+			parts = append(parts, c.Summary)
 		}
 	}
-	return headline
+	return strings.Join(health.Union(parts), " ")
 }
 
-func datastoreHeadline(r health.Report) string {
+func datastoreHeadline(r health.Report) []string {
 	if c := r.Get(health.DatastoreUnavailable, ""); c.Status != health.OK {
-		return cmp.Or(c.Summary, "The state of the datastore is unknown.")
+		return []string{cmp.Or(c.Summary, "The state of the datastore is unknown.")}
 	}
+
 	failover := cmp.Or(r.Get(health.FailoverNotArmed, "").Summary, "It is unknown whether failover is armed.")
 	switch worst := r.Worst(); {
 	case worst == health.Unavailable:
-		return r.Problems()[0].Summary
+		return []string{r.Problems()[0].Summary}
 	case worst == health.ApplicationsDown:
-		return r.Problems()[0].Summary + " " + failover
+		return []string{r.Problems()[0].Summary, failover}
 	case worst != "" && r.Armed():
-		return failover + " Needs attention: " + r.Problems()[0].Summary
+		return []string{failover, "Needs attention:", r.Problems()[0].Summary}
 	}
-	return failover
+	return []string{failover}
+}
+
+// WithCause appends the root cause to a summary.
+func WithCause(c, cause health.Condition) health.Condition {
+	c.Effect = cmp.Or(c.Effect, c.Summary)
+	c.Summary += " Cause: " + cause.Summary
+	return c
+}
+
+// Doubts names the checks that should have a result and have none, with a line for each reason.
+func Doubts(r health.Report) (lines []string) {
+	var reasons []string
+	keysOf := map[string][]string{}
+	for _, c := range r.Where(health.Condition.IsDoubtful) {
+		if keysOf[c.Summary] == nil {
+			reasons = append(reasons, c.Summary)
+		}
+		keysOf[c.Summary] = append(keysOf[c.Summary], c.Key())
+	}
+
+	for _, reason := range reasons {
+		keys := keysOf[reason]
+		subject := keys[0] + " has"
+		if len(keys) > 1 {
+			subject = strings.Join(keys, ", ") + " have"
+		}
+		lines = append(lines, subject+" no result. "+cmp.Or(reason, "No member has reported it yet."))
+	}
+	return lines
 }

@@ -2,15 +2,22 @@ package words
 
 import (
 	"fmt"
+	"maps"
+	"slices"
+	"time"
 
+	"kineshim/internal/bytesize"
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
 	"kineshim/internal/health/observed"
 )
 
 var membersWords = table{
-	entries:   membersEntries,
-	sentences: []sentence{on(fullDisk), on(unwritableDisk)},
+	entries: membersEntries,
+	sentences: []sentence{
+		on(fullDisk), on(unwritableDisk), on(witnessDisk), on(overdueCertificates), on(overdueWitnessCertificate),
+		on(unappliedSettings), on(overdueChecks),
+	},
 }
 
 var membersEntries = entries{
@@ -65,12 +72,60 @@ var membersEntries = entries{
 	},
 }
 
-func fullDisk(c health.Condition, _ observed.FullDisk) health.Condition {
-	return c.Say("The disk of %s is nearly full.", c.Subject).Do(fmt.Sprintf(
+func fullDisk(c health.Condition, p observed.FullDisk) health.Condition {
+	return c.Say("The disk of %s is nearly full.", c.Subject).Because(c.Subject + ": " + p.Reason).Do(fmt.Sprintf(
 		"free space on the disk of %s: df and df -i there show whether it is low on bytes or inodes", c.Subject))
 }
 
-func unwritableDisk(c health.Condition, _ observed.UnwritableDisk) health.Condition {
-	return c.Say("The disk of %s is not writable.", c.Subject).Do(fmt.Sprintf(
+func unwritableDisk(c health.Condition, p observed.UnwritableDisk) health.Condition {
+	return c.Say("The disk of %s is not writable.", c.Subject).Because(c.Subject + ": " + p.Reason).Do(fmt.Sprintf(
 		"check the disk of %s with dmesg: is it read-only, failing, or an unreachable network disk?", c.Subject))
+}
+
+func witnessDisk(c health.Condition, p observed.WitnessDisk) health.Condition {
+	const effect = ". A witness that can't write doesn't vote"
+
+	switch {
+	case !c.Fails():
+		return c.Say("Its free space can't be read.")
+	case p.ReadOnly:
+		return unwritableDisk(c, observed.UnwritableDisk{Reason: "its disk is read-only" + effect}).
+			Do("an SD card that does this is worn out: install a new one, and run shimctl witness replace")
+	}
+	free := fmt.Sprintf("%s and %d inodes are free", bytesize.Format(p.FreeBytes), p.FreeInodes)
+	return fullDisk(c, observed.FullDisk{Reason: free + effect})
+}
+
+func overdueCertificates(c health.Condition, p observed.OverdueCertificates) health.Condition {
+	for _, name := range slices.Sorted(maps.Keys(p.Ends)) {
+		c = c.Because(fmt.Sprintf("%s: the certificate %q expires on %s and was not renewed", c.Subject, name,
+			p.Ends[name].UTC().Format(time.DateTime)))
+	}
+	return c.Say("A certificate of %s expires soon.", c.Subject).
+		Do(fmt.Sprintf("on %s, replace the files of certificates that you supplied yourself. The others are "+
+			"renewed by kineshim, whose log says why that fails: journalctl -u kineshim", c.Subject))
+}
+
+func overdueWitnessCertificate(c health.Condition, p observed.OverdueWitnessCertificate) health.Condition {
+	name, ends := c.Subject, p.Ends.UTC().Format(time.DateTime)
+	if p.Expired {
+		return c.Say("The certificate of %s has expired.", name).
+			Because(fmt.Sprintf("%s: its certificate expired on %s", name, ends)).
+			Do(fmt.Sprintf("check the clock of %s. If it is right, run shimctl witness replace on the primary", name))
+	}
+	return c.Say("The certificate of %s expires soon.", name).
+		Because(fmt.Sprintf("%s: its certificate expires on %s and was not renewed", name, ends)).
+		Do(fmt.Sprintf("read raftwitness's log on %s, which says why the renewal fails: journalctl -u raftwitness", name))
+}
+
+func unappliedSettings(c health.Condition, p observed.UnappliedSettings) health.Condition {
+	return c.Say("Some settings of %s are not in effect.", c.Subject).Because(p.Warnings...).
+		Do("follow the warning about the settings of " + c.Subject)
+}
+
+func overdueChecks(c health.Condition, p observed.OverdueChecks) health.Condition {
+	for _, check := range p.Checks {
+		c = c.Because(Doubts(health.Report{check})...)
+	}
+	return c.Say("A check has no result.").Do("run shimctl doctor on both servers, and read the members' logs")
 }

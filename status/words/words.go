@@ -21,6 +21,8 @@ var tables = []table{
 	datastoreWords,
 	doctorWords,
 	membersWords,
+	membershipWords,
+	outageWords,
 	podsWords,
 	restartsWords,
 	takeoverWords,

@@ -6,6 +6,7 @@ import (
 
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/status/collector"
 	"kineshim/status/members"
 	"kineshim/status/statuspage"
@@ -45,7 +46,7 @@ func (w *witness) observe(v *voter) *observation {
 func (w *witness) collect(v *voter) health.Report {
 	self := w.self(v)
 	if err := v.err(); err != nil {
-		excluded := witnesschecks.Excluded(self, "This witness does not vote in this cluster.", err.Error())
+		excluded := witnesschecks.Excluded(self, observed.WitnessOutOfCluster{Reason: err.Error()})
 		return (&collector.Collector{Self: self}).Collect(time.Now(), excluded, []collector.Member{{Name: self}})
 	}
 
@@ -57,13 +58,12 @@ func (w *witness) collect(v *voter) health.Report {
 		members.Listening(self, w.hosts.Absent(), nil),
 	}
 	if warnings, _ := v.settings.Warnings(); len(warnings) > 0 { // only the servers know whether it has the current ones
-		own = append(own, healthcode.Settings(self, warnings))
+		own = append(own, health.Fail(healthcode.SettingsUnapplied, self, observed.UnappliedSettings{Warnings: warnings}))
 	}
 	if s := v.node.Status(); s.Void != "" {
-		own = append(own, witnesschecks.Excluded(self, "This witness is no longer a member of the cluster.", s.Void)...)
+		own = append(own, witnesschecks.Excluded(self, observed.WitnessOutOfCluster{Void: true, Reason: s.Void})...)
 	} else if asked {
-		inferred := witnesschecks.Inferred(rec, s, self, others, reports)
-		own = append(own, witnesschecks.WithEvidence(inferred, self, v.node.DialFailures())...)
+		own = append(own, witnesschecks.Inferred(rec, s, self, others, reports, v.node.DialFailures())...)
 	}
 	return v.health.Report(own, append(v.alarms.Failures(), v.hostAlarms.Failures()...))
 }

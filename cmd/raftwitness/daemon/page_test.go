@@ -33,7 +33,7 @@ func seen(r *record.Record, s raftwitness.Status, a, b health.Report) statuspage
 			Name: m.Name, Server: true, Primary: m.Name == r.Primary, Answered: answered, Report: reports[m.Name],
 		})
 	}
-	inferred := witnesschecks.Inferred(r, s, "w", servers, reports)
+	inferred := witnesschecks.Inferred(r, s, "w", servers, reports, nil)
 	report := (&collector.Collector{Self: "w"}).Collect(time.Now(), inferred, members)
 	var c statuspage.Cluster
 	c.Show(report.Where(func(c health.Condition) bool { return c.Subject != "w" }), facts(r, "w", time.Now()))
@@ -149,7 +149,7 @@ func TestSeen_ShowsProbes(t *testing.T) {
 func TestSeen_NoPartContradictsAnother(t *testing.T) {
 	serving := health.Pass(health.DatastoreUnavailable, "")
 	outage := health.Fail(health.DatastoreUnavailable, "", nil).Say("DATASTORE UNAVAILABLE")
-	disarmed := healthcode.Failover("a", "b", false)
+	disarmed := healthtest.Failover(false)
 	together := []health.Condition{health.Pass(healthcode.MemberUnreachable, "a"), health.Pass(healthcode.MemberUnreachable, "b")}
 	report := func(own ...health.Condition) health.Report {
 		servers := []collector.Member{{Name: "a", Server: true}, {Name: "b", Server: true}}
@@ -163,9 +163,9 @@ func TestSeen_NoPartContradictsAnother(t *testing.T) {
 		"only b, in 0.1.0":   {nil, mute},
 		"not armed":          {report(serving, disarmed), report(serving, disarmed)},
 		"an outage":          {report(outage, disarmed), report(outage, disarmed)},
-		"b is lost":          {report(serving, disarmed, healthcode.Unreachable("b", true)), nil},
-		"a is lost":          {nil, report(outage, disarmed, healthcode.Unreachable("a", true))},
-		"a and b are parted": {report(serving, disarmed, healthcode.Unreachable("b", true)), report(outage, disarmed)},
+		"b is lost":          {report(serving, disarmed, healthtest.Unreachable("b", true)), nil},
+		"a is lost":          {nil, report(outage, disarmed, healthtest.Unreachable("a", true))},
+		"a and b are parted": {report(serving, disarmed, healthtest.Unreachable("b", true)), report(outage, disarmed)},
 	}
 	leaders := []raftwitness.Status{{}, {LeaderName: "a"}, {LeaderName: "b"}, {LeaderName: "a", LeaderHeard: time.Minute}}
 

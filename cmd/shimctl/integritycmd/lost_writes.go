@@ -17,6 +17,7 @@ import (
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/failover/lostwrites/reapply"
 	"kineshim/proto"
+	"kineshim/status/words"
 )
 
 // NewLostWrites returns the command lost-writes.
@@ -140,7 +141,7 @@ func listLost(ctx context.Context, a *command.App, n *client.Node, sets []*reapp
 	for _, set := range sets {
 		fmt.Fprintf(w, "Saved on %s at %s: %d keys.\n", n.Status.GetNode(), set.Saved.Format(time.DateTime), len(set.Keys))
 		if set.Doubt == proto.DoubtInFlight {
-			fmt.Fprintf(w, "These were its last writes as the primary.\n%s.\n", proto.InFlightExplanation)
+			fmt.Fprintf(w, "These were its last writes as the primary.\n%s.\n", words.InFlightExplanation)
 		}
 		if set.Incomplete != "" {
 			fmt.Fprintf(w, "This list may be incomplete: %s.\n"+

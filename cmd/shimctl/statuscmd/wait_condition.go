@@ -11,6 +11,7 @@ import (
 	"kineshim/internal/health/healthcode"
 	"kineshim/proto"
 	"kineshim/status/checks"
+	"kineshim/status/words"
 )
 
 // The kinds of conditions, as --for names them.
@@ -141,7 +142,7 @@ func (c *condition) unmet(st *proto.StatusResponse) string {
 	case c.needsAll() && !report.Armed():
 		return cmp.Or(reasons, "failover is not armed")
 	case c.kind == untilHealthy && !report.Healthy():
-		return "the cluster isn't healthy: " + joinReasons(slices.Concat(report.Why(), report.Warnings(), report.Doubts()))
+		return "the cluster isn't healthy: " + joinReasons(slices.Concat(report.Why(), report.Warnings(), words.Doubts(report)))
 	case c.kind == untilPrimary && st.GetPrimary() != c.node:
 		return st.GetPrimary() + " is the primary"
 	}

@@ -21,6 +21,7 @@ import (
 	"kineshim/proto"
 	"kineshim/status/checks"
 	"kineshim/status/statustext"
+	"kineshim/status/words"
 )
 
 // upgrade is the state of an upgrade, and the JSON output of upgrade-check.
@@ -125,8 +126,8 @@ func checkUpgrade(st *proto.StatusResponse, to string) upgrade {
 		u.Members = append(u.Members, m)
 	}
 
-	if refused := checks.RefusedServer(st); refused != nil { // nothing improves before its upgrade
-		u.Next, u.Member, u.Do = upgradeAMember, refused.GetName(), checks.UpgradeRefused(refused)
+	if refused, ok := checks.RefusedServer(st); ok { // nothing improves before its upgrade
+		u.Next, u.Member, u.Do = upgradeAMember, refused.Server, words.UpgradeRefused(refused)
 	} else {
 		u.next(st)
 		u.Why = append(u.Why, restartBlockers(st, u)...)

@@ -15,6 +15,7 @@ import (
 	"kineshim/internal/cli/termsafe"
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/internal/record"
 	"kineshim/internal/timers"
 )
@@ -216,7 +217,8 @@ func (s *Server) Conditions() []health.Condition {
 }
 
 func condition(name string, warnings []string, need healthcode.Need) health.Condition {
-	return healthcode.Settings(name, prefixed(name, warnings)).With(healthcode.Needs, need)
+	unapplied := observed.UnappliedSettings{Warnings: prefixed(name, warnings)}
+	return health.FailIf(len(warnings) > 0, healthcode.SettingsUnapplied, name, unapplied).With(healthcode.Needs, need)
 }
 
 // problems returns how a member that has answered differs from this node, then its warnings, and what

@@ -17,6 +17,7 @@ import (
 	"kineshim/internal/config"
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/internal/record"
 )
 
@@ -297,7 +298,8 @@ func TestStore_RecoversFromDamage(t *testing.T) {
 
 func warnings(s *testMember) (all []string) {
 	for _, c := range s.Conditions() {
-		all = append(all, c.Details...)
+		unapplied, _ := c.Params.(observed.UnappliedSettings)
+		all = append(all, unapplied.Warnings...)
 	}
 	return all
 }

@@ -8,8 +8,6 @@ import (
 	"net"
 	"syscall"
 
-	"kineshim/internal/health"
-	"kineshim/internal/health/healthcode"
 	"kineshim/internal/netio/mdns"
 	"kineshim/internal/pki"
 )
@@ -63,7 +61,8 @@ type Failure struct {
 	Address string
 }
 
-func (f Failure) hasMulticastName() bool {
+// HasMulticastName reports whether the address has a name that only mDNS resolves.
+func (f Failure) HasMulticastName() bool {
 	host, _, err := net.SplitHostPort(f.Address)
 	return err == nil && mdns.IsName(host)
 }
@@ -120,7 +119,7 @@ func (f Failure) Describe(m Member) string {
 		causes = m.program() + " is starting or has lost its state, or something else listens there"
 	case Unresolved:
 		causes = "the name server is unreachable, or lacks that name"
-		if f.hasMulticastName() {
+		if f.HasMulticastName() {
 			causes = mdns.ErrUnsupported.Error()
 		}
 	case NoRoute:
@@ -129,32 +128,4 @@ func (f Failure) Describe(m Member) string {
 		return ""
 	}
 	return f.Evidence() + ". Likely causes: " + causes
-}
-
-// Explain adds the evidence to the member's failing condition. Unless nothing has answered, it also
-// replaces the remedy, which is about power and network. from is the member that has dialed.
-func (f Failure) Explain(c health.Condition, from string, m Member) health.Condition {
-	evidence := f.Describe(m)
-	if evidence == "" {
-		return c
-	}
-	c = c.Because(evidence)
-
-	service := fmt.Sprintf("on %s: systemctl status %s", m.Name, m.program())
-	switch f.Kind {
-	case Refused: // a firewall's rejection looks the same as a stopped service
-		firewall := "make the firewall admit " + f.Address + " without a rate limit"
-		c.Remedy = []string{service + ". If it is running, " + firewall}
-	case HandshakeTimeout, NotAuthenticated:
-		c.Remedy = []string{service}
-	case Unresolved:
-		c.Remedy = []string{fmt.Sprintf("check the DNS record for %s, and the name server of %s", f.Address, from)}
-		if f.hasMulticastName() {
-			c.Remedy = []string{fmt.Sprintf("on %s, add the name in %s to /etc/hosts, or give %s another address: "+
-				"see docs/operate/maintenance.md#change-ip-addresses", from, f.Address, m.Name)}
-		}
-	case NoRoute:
-		c.Remedy = []string{fmt.Sprintf("check the cable and the router of %s. On %[1]s: ip route", from)}
-	}
-	return c.Do(healthcode.NarrowDown)
 }
