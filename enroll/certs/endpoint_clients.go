@@ -10,6 +10,7 @@ import (
 
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/internal/pki/clientcerts"
 	"kineshim/internal/process/service"
 )
@@ -162,24 +163,10 @@ func (e *EndpointRenewal) confirm(ctx context.Context) (wasNeeded bool, err erro
 
 // restartNeeded returns the failing condition. Without stale units, it is about clients that systemd doesn't know.
 func (c *EndpointClients) restartNeeded(trust clientcerts.Trust, stale []string) health.Condition {
-	purpose := "to stop trusting the etcd endpoint's old CA"
-	if len(trust.CAs) > 1 {
-		purpose = "to trust the etcd endpoint's new CA, and later once more to drop the old one"
+	found := observed.StaleClients{CAFile: c.Dir.CA(), LackNewCA: len(trust.CAs) > 1}
+	if len(stale) > 0 {
+		found.Service = strings.TrimSuffix(stale[0], ".service")
+		found.IsK3s = stale[0] == clientcerts.K3sService
 	}
-
-	if len(stale) == 0 {
-		return health.Fail(healthcode.RestartNeeded, c.Node, nil).Say("The etcd clients of %s need a restart.", c.Node).
-			Because(fmt.Sprintf("the etcd clients of %s must restart %s", c.Node, purpose)).
-			Do(fmt.Sprintf("on %s, update any copies of %s, and restart the programs that use it. "+
-				"Then run there: sudo shimctl certificates confirm", c.Node, c.Dir.CA()))
-	}
-
-	unit := strings.TrimSuffix(stale[0], ".service")
-	condition := health.Fail(healthcode.RestartNeeded, c.Node, nil).Say("%s on %s needs a restart.", unit, c.Node).
-		Because(fmt.Sprintf("%s on %s must restart %s", unit, c.Node, purpose))
-	if stale[0] != clientcerts.K3sService {
-		return condition.Do(fmt.Sprintf("on %s, while the other server is running: sudo systemctl restart %s", c.Node, unit))
-	}
-	return condition.Do("on either server: sudo shimctl maintenance restart --k3s",
-		"if a missing server or another problem prevents that, on "+c.Node+": sudo systemctl restart k3s")
+	return health.Fail(healthcode.RestartNeeded, c.Node, found)
 }

@@ -13,6 +13,7 @@ import (
 
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/internal/pki"
 	"kineshim/internal/pki/clientcerts"
 	"kineshim/internal/timers"
@@ -160,7 +161,8 @@ func (e *EndpointRenewal) advanceAndObserve(ctx context.Context, peer *pb.Endpoi
 	// After an error, the CA file may be outdated, and a restart would prove nothing.
 	own, err := e.advance(peer)
 	if err != nil {
-		e.condition.Store(new(health.Unsure(healthcode.RestartNeeded, e.Clients.Node, nil).Say("%s", err.Error())))
+		cause := observed.CheckError{Err: err.Error()}
+		e.condition.Store(new(health.Unsure(healthcode.RestartNeeded, e.Clients.Node, cause)))
 		return nil, err
 	}
 	return own, e.observeClients(ctx, now)

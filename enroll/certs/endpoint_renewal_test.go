@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/observed"
 	"kineshim/internal/pki"
 	"kineshim/raftwitness/member"
 	"kineshim/raftwitness/votertest"
@@ -146,7 +147,7 @@ func (h *history) followRemedy(s *server) {
 		return
 	}
 	s.restartClient()
-	if strings.Contains(s.renewal.Condition().Remedy[0], "shimctl certificates confirm") {
+	if s.renewal.Condition().Params.(observed.StaleClients).Service == "" {
 		_, _ = s.renewal.confirm(h.t.Context()) // after a refusal, the condition keeps failing
 	}
 }

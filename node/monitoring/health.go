@@ -1,7 +1,6 @@
 package monitoring
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -9,6 +8,7 @@ import (
 	"kineshim/backup"
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/internal/process/optional"
 	pb "kineshim/proto"
 	"kineshim/status/checks"
@@ -68,18 +68,13 @@ func (n *Node) report(st *pb.StatusResponse, b *pb.BackupStatus) health.Report {
 // agentConditions returns whether the agent works, and what its status says about the datastore.
 func (n *Node) agentConditions(st *pb.StatusResponse, now time.Time) (agent, datastore []health.Condition) {
 	self := n.Config.Name
-	unknown := func(why string) health.Report {
-		return health.Report{health.Unsure(health.DatastoreUnavailable, "", nil).Say("%s", why)}
-	}
-
 	switch {
 	case n.sinceDecided(n.Agent.Metrics()) > monitor.MaxDecisionAge:
-		stalled := health.Fail(healthcode.AgentStalled, self, nil).Say("kineshim on %s is hung.", self).
-			Because("kineshim on " + self + " has stopped making decisions").
-			Do(fmt.Sprintf("check the load and the disk of %s. If it stays hung: systemctl restart kineshim", self))
-		return health.Report{stalled}, unknown("kineshim on " + self + " is hung, so the datastore's state is unknown.")
+		hung := observed.HungAgent{Server: self}
+		return health.Report{health.Fail(healthcode.AgentStalled, self, hung)},
+			health.Report{health.Unsure(health.DatastoreUnavailable, "", hung)}
 	case st == nil:
-		return nil, unknown("kineshim is starting.")
+		return nil, health.Report{health.Unsure(health.DatastoreUnavailable, "", observed.StillStarting{})}
 	}
 	return health.Report{health.Pass(healthcode.AgentStalled, self)}, checks.Datastore(st, now)
 }

@@ -2,17 +2,16 @@ package monitoring
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"maps"
 	"path/filepath"
 	"slices"
-	"time"
 
 	"kineshim/internal/config"
 	"kineshim/internal/health"
 	"kineshim/internal/health/appstatus"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/internal/process/optional"
 	"kineshim/internal/record"
 	"kineshim/internal/version"
@@ -27,23 +26,18 @@ type Parts struct {
 }
 
 // partDescriptions are in the order of optional.Open. The names are stored, and sent to the other server.
+// status/words says for each name what no longer works without the part.
 var partDescriptions = []struct {
 	name string
-	// effect is what no longer works without the part, and codes are the checks that it runs.
-	effect string
-	codes  []health.Code
+	// codes are the checks that it runs.
+	codes []health.Code
 }{
-	{"alarms", "sends no alarms or heartbeats, and no other member sends those about its disk, " +
-		"data and certificates", nil},
-	{"backup", "makes and verifies no backups. While it is the primary, the other server " +
-		"only uploads the datastore's changes, and no snapshots or dumps of databases", healthcode.BackupCodes()},
-	{"workloads", "doesn't watch or move pods, use power switches, or drain itself before a shutdown",
-		healthcode.WorkloadsCodes()},
-	{"package-check", "doesn't notice missing packages, or that PostgreSQL needs a restart",
-		[]health.Code{healthcode.PackageMissing, healthcode.RestartNeeded, healthcode.ExtensionOutdated}},
-	{"firewall-check", "doesn't compare the servers' open ports", []health.Code{healthcode.PortBlocked}},
-	{"route-check", "doesn't check its routes to the other members",
-		[]health.Code{healthcode.RouteThroughMember, healthcode.RouteThroughTunnel}},
+	{"alarms", nil},
+	{"backup", healthcode.BackupCodes()},
+	{"workloads", healthcode.WorkloadsCodes()},
+	{"package-check", []health.Code{healthcode.PackageMissing, healthcode.RestartNeeded, healthcode.ExtensionOutdated}},
+	{"firewall-check", []health.Code{healthcode.PortBlocked}},
+	{"route-check", []health.Code{healthcode.RouteThroughMember, healthcode.RouteThroughTunnel}},
 }
 
 func partNames() (names []string) {
@@ -89,46 +83,39 @@ func partsSituation(rec *record.Record, other string, report health.Report) opti
 	return optional.Situation{Role: optional.PairedPrimary, StandbyRuns: c.Get(healthcode.Runs)}
 }
 
-// condition keeps failing during a retry, so that each retry doesn't resolve the alarm and send it again.
-func (p *Parts) condition(self, dataDir string) health.Condition {
-	c := health.Fail(healthcode.PartLeftOut, self, nil).Say("A part of kineshim on %s has crashed repeatedly.", self).
-		Do("on " + self + ", run sudo shimctl report, and attach the archive to a bug report")
-
+// partsCondition keeps failing during a retry, so that each retry doesn't resolve the alarm and send it again.
+func (n *Node) partsCondition() health.Condition {
+	found := observed.CrashingParts{StableAfter: optional.StableAfter}
+	var runs []string
+	var suspends []health.Code
 	for _, d := range partDescriptions {
-		part := p.set.Part(d.name)
+		part := n.Parts.set.Part(d.name)
 		state := part.State()
 		if state != optional.Running && part.IsSuspect() {
-			c.Summary = fmt.Sprintf("kineshim on %s has crashed repeatedly, perhaps because of an optional part.", self)
+			found.OnlySuspected = true
 		}
-		if state != optional.LeftOut {
-			c = c.Add(healthcode.Runs, d.name)
+		if state == optional.Retrying {
+			found.Retrying = append(found.Retrying, d.name)
 		}
 
-		switch state {
-		case optional.LeftOut:
-			history := filepath.Join(dataDir, optional.Dir, optional.HistoryFile)
-			c = c.Because(fmt.Sprintf("%s runs without the part %q %s, so it %s", self, d.name, part.Until(), d.effect)).
-				Do(fmt.Sprintf("undo the change that has triggered it, if any. The standby retries a part before the "+
-					"primary does. To retry at once, on %s: sudo rm %s && sudo systemctl restart kineshim", self, history))
-			c = c.Add(healthcode.Suspends, d.codes...)
-		case optional.Retrying:
-			c = c.Because(fmt.Sprintf("%s is retrying the part %q; this warning ends once that has run for %d minutes",
-				self, d.name, optional.StableAfter/time.Minute))
+		if state == optional.LeftOut {
+			found.LeftOut = append(found.LeftOut, observed.LeftOutPart{Name: d.name, RetryAt: part.RetryAt()})
+			suspends = append(suspends, d.codes...)
+		} else {
+			runs = append(runs, d.name)
 		}
 	}
-	return c.PassIfEmpty()
-}
+	if len(found.LeftOut)+len(found.Retrying) == 0 {
+		return health.Pass(healthcode.PartLeftOut, n.Config.Name)
+	}
 
-// partsCondition adds a switchover if this primary keeps the standby from making full backups.
-func (n *Node) partsCondition() health.Condition {
-	c := n.Parts.condition(n.Config.Name, n.Config.DataDir)
-
+	found.HistoryFile = filepath.Join(n.Config.DataDir, optional.Dir, optional.HistoryFile)
 	lacksBackups := n.Parts.Backup.State() == optional.LeftOut && n.Current().Backup.To != ""
 	if lacksBackups && n.Agent.Gate.Admits() {
-		c = c.Do(fmt.Sprintf(`for snapshots and dumps, if %s runs the part "backup": sudo shimctl promote %[1]s`,
-			n.Config.Other()))
+		found.Standby = n.Config.Other()
 	}
-	return c
+	return health.Fail(healthcode.PartLeftOut, n.Config.Name, found).
+		With(healthcode.Runs, runs).With(healthcode.Suspends, suspends)
 }
 
 // backupStatus returns nil only if no backup is configured.

@@ -1,11 +1,11 @@
 package alarm
 
 import (
-	"fmt"
 	"time"
 
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/internal/record"
 	"kineshim/status/monitor"
 )
@@ -32,21 +32,13 @@ func Delivery(m record.Member, failures []Failure) health.Condition {
 	if len(failures) == 0 {
 		return health.Pass(healthcode.AlarmsFailing, m.Name)
 	}
-	test := "shimctl notify test"
-	if m.Role == record.Witness {
-		test = "raftwitness notify-test"
-	}
-	c := health.Fail(healthcode.AlarmsFailing, m.Name, nil).Say("Alarms from %s may not reach you.", m.Name).
-		Do(fmt.Sprintf("for details, run on %s: sudo %s", m.Name, test))
+
+	found := observed.FailingChannels{OnWitness: m.Role == record.Witness}
 	for _, f := range failures {
-		channel := f.Target
-		if f.Channel != f.Target {
-			channel += " (" + f.Channel + ")"
-		}
-		c = c.Because(fmt.Sprintf("alarm delivery from %s by %s has been failing since %s: %s", m.Name, channel,
-			clock(f.Since), f.Error))
+		found.Channels = append(found.Channels,
+			observed.FailingChannel{Key: f.Channel, Target: f.Target, Err: f.Error, Since: f.Since})
 	}
-	return c
+	return health.Fail(healthcode.AlarmsFailing, m.Name, found)
 }
 
 // deliveries is the record of one channel.

@@ -15,6 +15,7 @@ import (
 	"kineshim/internal/config"
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/internal/record"
 	"kineshim/status/healthtest"
 )
@@ -87,7 +88,8 @@ func TestNotifier_FailuresContainNoSecrets(t *testing.T) {
 	if strings.Contains(shown, "sesame") || strings.Contains(shown, basicAuth("me", "sesame")) {
 		t.Errorf("a secret in %s", shown)
 	}
-	if !strings.Contains(fmt.Sprint(Delivery(c.cfg.Self, c.Failures())), "from a by slack (webhooks.0)") ||
+	first := Delivery(c.cfg.Self, c.Failures()).Params.(observed.FailingChannels).Channels[0]
+	if first.Target != "slack" || first.Key != "webhooks.0" ||
 		!strings.Contains(c.Failures()[0].Error, "401 Unauthorized") ||
 		!strings.Contains(results[0].Err.Error(), "Cannot POST") {
 		t.Errorf("the cause is missing in %s", shown)

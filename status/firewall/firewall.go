@@ -6,7 +6,6 @@ package firewall
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"net"
 	"net/netip"
@@ -21,6 +20,7 @@ import (
 	"kineshim/internal/config"
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/internal/timers"
 	pb "kineshim/proto"
 )
@@ -93,8 +93,8 @@ func (c *Checker) check(ctx context.Context) (_ health.Condition, pause time.Dur
 	}
 	if err != nil {
 		c.blockedFor = nil
-		return health.Unsure(healthcode.PortBlocked, cfg.Name, nil).Say(
-			"%s", "The servers can't probe each other: "+status.Convert(err).Message()), retryEvery
+		return health.Unsure(healthcode.PortBlocked, cfg.Name, observed.CheckError{Err: status.Convert(err).Message()}),
+			retryEvery
 	}
 
 	blocked := blockedOnlyHere(keys, here.GetFiltered(), there)
@@ -122,45 +122,42 @@ func (c *Checker) judge(ctx context.Context, cfg config.Node, keys map[uint32]st
 	before := c.blockedFor
 	c.blockedFor = map[uint32]int{}
 
-	result := health.Fail(healthcode.PortBlocked, cfg.Name, nil).Say("A firewall on %s blocks a port that clients need.", cfg.Name)
-	doubt := ""
+	var proven []observed.BlockedPort
+	var doubt observed.SilentWebPort
 	for _, port := range blocked {
-		purpose, ours := keys[port]
+		key, ours := keys[port]
 		if !ours {
-			if why := c.nodeDoubt(ctx); why != "" {
-				doubt = fmt.Sprintf("TCP port %d doesn't answer on %s, but %s.", port, cfg.Name, why)
-				continue
+			silent, nodesAreReady := c.silentWebPort(ctx, port)
+			if nodesAreReady {
+				c.blockedFor[port] = before[port] + 1
 			}
-			c.blockedFor[port] = before[port] + 1
 			if c.blockedFor[port] < webChecks {
-				doubt = fmt.Sprintf("TCP port %d doesn't answer on %s, and is being checked again.", port, cfg.Name)
+				doubt = silent
 				continue
 			}
-			purpose = "websites"
 		}
-
-		other := cfg.Other()
-		result = result.
-			Because(fmt.Sprintf("TCP port %d (%s) is blocked on %s, but not on %s", port, purpose, cfg.Name, other)).
-			Do(fmt.Sprintf("in the firewall of %s, open TCP port %d for its clients and for %s", cfg.Name, port, other))
+		proven = append(proven, observed.BlockedPort{Number: port, Key: key})
 	}
 
-	if len(result.Details) == 0 && doubt != "" {
-		return health.Unsure(healthcode.PortBlocked, cfg.Name, nil).Say("%s", doubt)
+	switch {
+	case len(proven) > 0:
+		return health.Fail(healthcode.PortBlocked, cfg.Name, observed.BlockedPorts{Other: cfg.Other(), Ports: proven})
+	case doubt.Number != 0:
+		return health.Unsure(healthcode.PortBlocked, cfg.Name, doubt)
 	}
-	return result.PassIfEmpty()
+	return health.Pass(healthcode.PortBlocked, cfg.Name)
 }
 
-// nodeDoubt returns why a pod may be dead and still get probes; "" if all Nodes are ready.
-func (c *Checker) nodeDoubt(ctx context.Context) string {
+// silentWebPort checks the Nodes. Unless all are ready, a pod may be dead and still get probes.
+func (c *Checker) silentWebPort(ctx context.Context, port uint32) (_ observed.SilentWebPort, nodesAreReady bool) {
 	unready, err := c.UnreadyNodes(ctx)
-	if err != nil {
-		return "the Nodes can't be checked: " + err.Error()
+	switch {
+	case err != nil:
+		return observed.SilentWebPort{Number: port, NodesErr: err.Error()}, false
+	case len(unready) > 0:
+		return observed.SilentWebPort{Number: port, UnreadyNode: unready[0]}, false
 	}
-	if len(unready) > 0 {
-		return fmt.Sprintf("the cause may be the Node %s, which isn't ready", unready[0])
-	}
-	return ""
+	return observed.SilentWebPort{Number: port}, true
 }
 
 // sharedPorts returns the ports that applications and Kubernetes use at the virtual address, with their keys.

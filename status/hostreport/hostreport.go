@@ -8,7 +8,6 @@ package hostreport
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -21,6 +20,7 @@ import (
 	"kineshim/internal/fsutil"
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	pb "kineshim/proto"
 )
 
@@ -63,7 +63,9 @@ func (s *Store) hasMarker(unit string) bool {
 // Submit implements the RPC. It skips the codes of a later release, whose shimctl is installed before the
 // daemon restarts.
 func (s *Store) Submit(_ context.Context, in *pb.SubmitConditionsRequest) (*pb.SubmitConditionsResponse, error) {
-	known := pb.ReportOf(in.GetConditions()).Where(func(c health.Condition) bool { return healthcode.Lookup(c.Code).Unit != "" })
+	known := pb.ReportOf(in.GetConditions()).Where(func(c health.Condition) bool {
+		return healthcode.Lookup(c.Code).Unit != ""
+	})
 	s.keep(known, time.Duration(in.GetValidMs())*time.Millisecond)
 	for _, c := range known {
 		if unit := healthcode.Lookup(c.Code).Unit; !s.hasMarker(unit) {
@@ -104,9 +106,8 @@ func (s *Store) Conditions() []health.Condition {
 		case time.Now().Before(r.expires):
 			all = append(all, r.condition)
 		case s.installed[check.Unit]:
-			all = append(all, health.Unsure(check.Code, s.subject(check.Code), nil).Say(
-				"%s", fmt.Sprintf("%s has not reported lately. On %s, see journalctl -u %[1]s, and run: "+
-					"sudo systemctl start %[1]s.timer %[1]s", check.Unit, s.self)))
+			silent := observed.SilentUnit{Unit: check.Unit, Server: s.self}
+			all = append(all, health.Unsure(check.Code, s.subject(check.Code), silent))
 		default:
 			all = append(all, health.NotSupported(check.Code, s.subject(check.Code)))
 		}

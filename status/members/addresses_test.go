@@ -7,10 +7,12 @@ import (
 	"testing"
 
 	"kineshim/internal/config"
+	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/netio/hostcache"
 	"kineshim/internal/record"
-	"kineshim/raftwitness"
 	"kineshim/raftwitness/member"
+	"kineshim/status/words"
 )
 
 func TestListening_IgnoresVirtualAddresses(t *testing.T) {
@@ -30,7 +32,8 @@ func TestMoved_PrintsValidYAMLAndKeepsADirectCable(t *testing.T) {
 		Name: "node2", Role: record.Data,
 		Raft: "[2001:db8::2]:2384", Peer: "[2001:db8::2]:2383", Postgres: "192.0.2.2:5433",
 	}
-	c := moved(raftwitness.Move{Name: peer.Name, From: netip.MustParseAddr("2001:db8::9"), Known: peer.Raft}, peer)
+	move := moved(peer, netip.MustParseAddr("2001:db8::9"))
+	c := words.SayOne(health.Fail(healthcode.MemberUnreachable, peer.Name, move))
 	_, entry, _ := strings.Cut(c.Remedy[1], "members:")
 
 	cfg, err := config.ParseWitness("test", []byte("node: witness\ndata_dir: /d\nlisten: ':2384'\nmembers:"+entry))

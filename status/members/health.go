@@ -9,6 +9,7 @@ import (
 
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/internal/record"
 	"kineshim/internal/timers"
 	"kineshim/status/alarm"
@@ -171,6 +172,5 @@ func volatile(name, warning string) health.Condition {
 	if warning == "" {
 		return health.Pass(healthcode.VoterVolatile, name)
 	}
-	return health.Fail(healthcode.VoterVolatile, name, nil).Say("The state of %s would not survive a reboot.", name).
-		Because(name + ": " + warning).Do("move the data directory of " + name + " to a persistent file system")
+	return health.Fail(healthcode.VoterVolatile, name, observed.VolatileState{Warning: warning})
 }

@@ -5,7 +5,6 @@ package routes
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
@@ -14,6 +13,7 @@ import (
 
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/internal/timers"
 )
 
@@ -60,28 +60,31 @@ func resolveAll(ctx context.Context, addresses map[string]string, resolve Resolv
 }
 
 func check(self string, others map[string]netip.Addr) []health.Condition {
-	member := health.Fail(healthcode.RouteThroughMember, self, nil).Say("%s reaches one member only through the other.", self)
-	tunnel := health.Fail(healthcode.RouteThroughTunnel, self, nil).Say("%s reaches a member through a tunnel.", self)
+	const memberCode, tunnelCode = healthcode.RouteThroughMember, healthcode.RouteThroughTunnel
+	member, tunnel := health.Pass(memberCode, self), health.Pass(tunnelCode, self)
+	var throughMember observed.RoutesThroughMember
+	var throughTunnel observed.RoutesThroughTunnel
+
 	names := slices.Sorted(maps.Keys(others))
 	for _, name := range names {
 		r, err := lookUp(others[name])
-		third := slices.IndexFunc(names, func(n string) bool { return others[n] == r.gateway && r.gateway != others[name] })
+		third := slices.IndexFunc(names, func(n string) bool {
+			return others[n] == r.gateway && r.gateway != others[name]
+		})
 		switch {
 		case isForbidden(err):
-			return []health.Condition{health.NotSupported(member.Code, self), health.NotSupported(tunnel.Code, self)}
+			return []health.Condition{health.NotSupported(memberCode, self), health.NotSupported(tunnelCode, self)}
 		case errors.Is(err, errNoRoute):
 		case err != nil:
-			return []health.Condition{health.Unsure(member.Code, self, nil).Say("%s", err.Error())}
+			return []health.Condition{health.Unsure(memberCode, self, observed.CheckError{Err: err.Error()})}
 		case third >= 0:
-			member = member.
-				Because(fmt.Sprintf("%s reaches %s through %s, so there is no majority if %[3]s fails", self, name, names[third])).
-				Do(fmt.Sprintf("give %s a direct route to %s. This shows the current one: ip route get %s",
-					self, name, others[name]))
+			route := observed.IndirectRoute{To: name, Address: others[name].String(), Through: names[third]}
+			throughMember = append(throughMember, route)
+			member = health.Fail(memberCode, self, throughMember)
 		case r.tunnel || r.detour:
-			tunnel = tunnel.Because(fmt.Sprintf("%s reaches %s through %s", self, name, r.device)).
-				Do(fmt.Sprintf("make sure that %s on %s doesn't lead through the third member. If that is a Tailscale "+
-					"subnet router, on %[2]s: sudo tailscale set --accept-routes=false", r.device, self))
+			throughTunnel = append(throughTunnel, observed.IndirectRoute{To: name, Through: r.device})
+			tunnel = health.Fail(tunnelCode, self, throughTunnel)
 		}
 	}
-	return []health.Condition{member.PassIfEmpty(), tunnel.PassIfEmpty()}
+	return []health.Condition{member, tunnel}
 }

@@ -1,10 +1,21 @@
 package words
 
-import "kineshim/internal/health/healthcode"
+import (
+	"cmp"
+	"fmt"
+
+	"kineshim/internal/cli/abridge"
+	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
+)
 
 var takeoverWords = table{
-	entries:   takeoverEntries,
-	sentences: []sentence{},
+	entries: takeoverEntries,
+	sentences: []sentence{
+		on(blockedPorts), on(silentWebPort), on(routesThroughMember), on(routesThroughTunnel), on(unreadyAPIServers),
+		on(unheldPods), on(missingImages),
+	},
 }
 
 var takeoverEntries = entries{
@@ -71,4 +82,75 @@ var takeoverEntries = entries{
 		Meaning: "A server lacks the image of a pod that could move to it, and can't pull it.",
 		Remedy:  "Fix the cause that is named. Until then, that pod needs its registry after a failover.",
 	},
+}
+
+func blockedPorts(c health.Condition, p observed.BlockedPorts) health.Condition {
+	for _, port := range p.Ports {
+		purpose := cmp.Or(port.Key, "websites")
+		c = c.Because(fmt.Sprintf("TCP port %d (%s) is blocked on %s, but not on %s",
+			port.Number, purpose, c.Subject, p.Other)).
+			Do(fmt.Sprintf("in the firewall of %s, open TCP port %d for its clients and for %s",
+				c.Subject, port.Number, p.Other))
+	}
+	return c.Say("A firewall on %s blocks a port that clients need.", c.Subject)
+}
+
+func silentWebPort(c health.Condition, p observed.SilentWebPort) health.Condition {
+	doubt := "and is being checked again"
+	switch {
+	case p.NodesErr != "":
+		doubt = "but the Nodes can't be checked: " + p.NodesErr
+	case p.UnreadyNode != "":
+		doubt = "but the cause may be the Node " + p.UnreadyNode + ", which isn't ready"
+	}
+	return c.Say("TCP port %d doesn't answer on %s, %s.", p.Number, c.Subject, doubt)
+}
+
+func routesThroughMember(c health.Condition, routes observed.RoutesThroughMember) health.Condition {
+	for _, r := range routes {
+		c = c.Because(fmt.Sprintf("%s reaches %s through %s, so there is no majority if %[3]s fails",
+			c.Subject, r.To, r.Through)).
+			Do(fmt.Sprintf("give %s a direct route to %s. This shows the current one: ip route get %s",
+				c.Subject, r.To, r.Address))
+	}
+	return c.Say("%s reaches one member only through the other.", c.Subject)
+}
+
+func routesThroughTunnel(c health.Condition, routes observed.RoutesThroughTunnel) health.Condition {
+	for _, r := range routes {
+		c = c.Because(fmt.Sprintf("%s reaches %s through %s", c.Subject, r.To, r.Through)).
+			Do(fmt.Sprintf("make sure that %s on %s doesn't lead through the third member. If that is a Tailscale "+
+				"subnet router, on %[2]s: sudo tailscale set --accept-routes=false", r.Through, c.Subject))
+	}
+	return c.Say("%s reaches a member through a tunnel.", c.Subject)
+}
+
+func unreadyAPIServers(c health.Condition, servers observed.UnreadyAPIServers) health.Condition {
+	for _, s := range servers {
+		c = c.Because(fmt.Sprintf("%s: the API server at %s is not ready: %s", c.Subject, s.Name, s.Err))
+	}
+	return c.Say("The load balancer on %s doesn't reach its own Kubernetes API.", c.Subject).
+		Do("check k3s on " + c.Subject + ": systemctl status k3s").
+		OrElse("if k3s has bind-address or https-listen-port, list both servers' addresses in apiserver.servers: " +
+			"sudo shimctl config edit")
+}
+
+func unheldPods(c health.Condition, pods observed.UnheldPods) health.Condition {
+	for _, pod := range pods {
+		c = c.Because(fmt.Sprintf("%s: can't change the tolerations of pod %s: %s", c.Subject, pod.Name, pod.Err))
+	}
+	return c.Say("Kubernetes may replace a pod that writes files without proof, as seen by %s.", c.Subject).
+		Do("on " + c.Subject + ": if an admission policy refuses the patch, " +
+			"let it allow changes to a pod's tolerationSeconds").
+		OrElse("on " + c.Subject + ": or set the limits in the pod template: " +
+			"see docs/reference/moving-pods.md#held-pods")
+}
+
+func missingImages(c health.Condition, missing observed.MissingImages) health.Condition {
+	const maxListed = 5
+	return c.Say("%s lacks %d of the images that it needs for a failover.", c.Subject, len(missing)).
+		Because(abridge.List(missing, maxListed)...).
+		Do("Fix the cause, and retry on " + c.Subject + ": sudo shimctl images pull").
+		OrElse("If the registry needs credentials, put them in /etc/rancher/k3s/registries.yaml, and restart k3s. " +
+			"imagePullSecrets aren't read.")
 }

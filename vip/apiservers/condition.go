@@ -1,12 +1,12 @@
 package apiservers
 
 import (
-	"fmt"
 	"slices"
 
 	"kineshim/internal/config"
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/vip/apibalancer"
 )
 
@@ -18,21 +18,19 @@ func Condition(cfg config.Node, all []apibalancer.State, installed bool) health.
 	if !installed || len(all) == 0 {
 		return health.Pass(code, cfg.Name)
 	}
-	c := health.Fail(code, cfg.Name, nil).Say("The load balancer on %s doesn't reach its own Kubernetes API.", cfg.Name).Do(
-		"check k3s on "+cfg.Name+": systemctl status k3s",
-		"if k3s has bind-address or https-listen-port, list both servers' addresses in apiserver.servers: "+
-			"sudo shimctl config edit")
+
+	var unready observed.UnreadyAPIServers
 	for _, s := range independent(cfg, all) {
 		switch {
 		case s.Problem != "":
-			c = c.Because(fmt.Sprintf("%s: the API server at %s is not ready: %s", cfg.Name, s.Address, s.Problem))
+			unready = append(unready, observed.NamedError{Name: s.Address, Err: s.Problem})
 		case s.WasReady:
 			return health.Pass(code, cfg.Name)
 		default:
-			return health.Unsure(code, cfg.Name, nil).Say("The load balancer is starting.")
+			return health.Unsure(code, cfg.Name, observed.StillStarting{})
 		}
 	}
-	return c
+	return health.Fail(code, cfg.Name, unready)
 }
 
 // independent returns the API servers on this machine or, if none is known to be here, all but the other's.

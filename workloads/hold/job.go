@@ -3,7 +3,6 @@ package hold
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"time"
 
@@ -12,6 +11,7 @@ import (
 	"kineshim/internal/config"
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/internal/rootjob"
 	"kineshim/k3s/k3sconfig"
 	"kineshim/k3s/k3smove"
@@ -64,17 +64,16 @@ func applyIfEnabled(ctx context.Context, kv etcdserverpb.KVClient, cfg config.No
 }
 
 func condition(self string, refusals []Refusal, err error) health.Condition {
-	if err != nil {
-		return health.Unsure(healthcode.PodsNotHeld, self, nil).Say("%s", fmt.Sprintf("can't hold the pods that write files: %v", err))
+	switch {
+	case err != nil:
+		return health.Unsure(healthcode.PodsNotHeld, self, observed.CheckError{Err: err.Error()})
+	case len(refusals) == 0:
+		return health.Pass(healthcode.PodsNotHeld, self)
 	}
 
-	c := health.Fail(healthcode.PodsNotHeld, self, nil).Say(
-		"Kubernetes may replace a pod that writes files without proof, as seen by %s.", self)
+	var pods observed.UnheldPods
 	for _, r := range refusals {
-		c = c.Because(fmt.Sprintf("%s: can't change the tolerations of pod %s: %v", self, r.Pod, r.Err))
+		pods = append(pods, observed.NamedError{Name: r.Pod, Err: r.Err.Error()})
 	}
-	return c.Do(
-		"on "+self+": if an admission policy refuses the patch, let it allow changes to a pod's tolerationSeconds",
-		"on "+self+": or set the limits in the pod template: see docs/reference/moving-pods.md#held-pods",
-	).PassIfEmpty()
+	return health.Fail(healthcode.PodsNotHeld, self, pods)
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/observed"
 )
 
 func TestCondition_PassesOnlyIfAllPodsAreHeld(t *testing.T) {
@@ -14,8 +15,8 @@ func TestCondition_PassesOnlyIfAllPodsAreHeld(t *testing.T) {
 		health.Failing: condition("node1", []Refusal{{Pod: "shop/web", Err: denied}}, nil),
 		health.Unknown: condition("node1", nil, denied),
 	} {
-		if hasRemedy := len(got.Remedy) > 0; got.Status != want || hasRemedy != got.Fails() {
-			t.Errorf("condition() = %+v; want the status %v, and a remedy only for a failure", got, want)
+		if _, namesPods := got.Params.(observed.UnheldPods); got.Status != want || namesPods != got.Fails() {
+			t.Errorf("condition() = %+v; want the status %v, and pods only for a failure", got, want)
 		}
 	}
 }

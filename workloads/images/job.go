@@ -9,9 +9,9 @@ import (
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"kineshim/internal/cli/abridge"
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/internal/rootjob"
 	"kineshim/k3s/k3sconfig"
 	"kineshim/k3s/k3ssetup"
@@ -19,15 +19,8 @@ import (
 	"kineshim/workloads/kubeconfig"
 )
 
-const (
-	// validFor lasts until the next run has ended.
-	validFor = runTimeout + 5*time.Minute
-	// maxListed limits the images in the health report.
-	maxListed = 5
-
-	credentialsHint = "If the registry needs credentials, put them in /etc/rancher/k3s/registries.yaml, " +
-		"and restart k3s. imagePullSecrets aren't read."
-)
+// validFor lasts until the next run has ended.
+const validFor = runTimeout + 5*time.Minute
 
 var errDisabled = errors.New("pulling images isn't enabled: run sudo shimctl images enable")
 
@@ -66,13 +59,16 @@ func (s Server) Job() rootjob.Job {
 // PullNow does the job's work without backing off. It fails unless all images are present.
 func (s Server) PullNow(ctx context.Context, d *rootjob.Daemon) error {
 	missing, failure := s.pullIfEnabled(ctx, d, false)
-	submitErr := d.Submit(ctx, validFor, condition(d.Self(), missing, failure))
+	result := condition(d.Self(), missing, failure)
+	submitErr := d.Submit(ctx, validFor, result)
 	if err := errors.Join(failure, submitErr); err != nil {
 		return err
 	}
 
 	if len(missing) > 0 {
-		return fmt.Errorf("%s lacks these images:\n  %s\n%s", d.Self(), strings.Join(missing, "\n  "), credentialsHint)
+		hints := d.Say(health.Report{result})[0].Fallbacks
+		return fmt.Errorf("%s lacks these images:\n  %s\n%s",
+			d.Self(), strings.Join(missing, "\n  "), strings.Join(hints, "\n"))
 	}
 	return nil
 }
@@ -103,11 +99,9 @@ func (s Server) pullIfEnabled(ctx context.Context, d *rootjob.Daemon, backOff bo
 func condition(self string, missing []string, err error) health.Condition {
 	switch {
 	case err != nil && !errors.Is(err, errDisabled):
-		return health.Unsure(healthcode.ImageMissing, self, nil).Say("%s", fmt.Sprintf("%s's images can't be checked: %v", self, err))
+		return health.Unsure(healthcode.ImageMissing, self, observed.CheckError{Err: err.Error()})
 	case len(missing) == 0:
 		return health.Pass(healthcode.ImageMissing, self)
 	}
-	return health.Fail(healthcode.ImageMissing, self, nil).Say("%s lacks %d of the images that it needs for a failover.",
-		self, len(missing)).Because(abridge.List(missing, maxListed)...).
-		Do("Fix the cause, and retry on "+self+": sudo shimctl images pull", credentialsHint)
+	return health.Fail(healthcode.ImageMissing, self, observed.MissingImages(missing))
 }

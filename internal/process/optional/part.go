@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"runtime/pprof"
 	"sync/atomic"
+	"time"
 )
 
 // State says whether a part runs.
@@ -42,12 +43,20 @@ func (p *Part) setState(s State) { p.state.Store(int32(s)) }
 // IsSuspect reports whether the part was left out after crashes whose traces didn't name it.
 func (p *Part) IsSuspect() bool { return p.record.Suspect }
 
-// Until says for how long the part is left out, as in "until it is retried".
-func (p *Part) Until() string {
+// RetryAt returns the earliest time of the part's retry. It is zero once that has passed.
+func (p *Part) RetryAt() time.Time {
 	if !p.record.RetryAt.After(p.set.now()) {
-		return "until it is retried"
+		return time.Time{}
 	}
-	return "until at least " + p.record.RetryAt.UTC().Format("2006-01-02 15:04 MST")
+	return p.record.RetryAt
+}
+
+// until says for how long the part is left out.
+func (p *Part) until() string {
+	if at := p.RetryAt(); !at.IsZero() {
+		return "until at least " + at.UTC().Format("2006-01-02 15:04 MST")
+	}
+	return "until it is retried"
 }
 
 // Run calls the part's main function, after the wait for its retry if it is left out. It returns
@@ -99,5 +108,5 @@ func (p *Part) Refusal() string {
 		why = "may have caused repeated crashes"
 	}
 	return fmt.Sprintf("the part %q %s on %s, and is left out %s: see shimctl status",
-		p.name, why, p.set.server, p.Until())
+		p.name, why, p.set.server, p.until())
 }
