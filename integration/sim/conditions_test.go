@@ -8,6 +8,7 @@ import (
 	"kineshim/internal/record"
 	pb "kineshim/proto"
 	"kineshim/status/checks"
+	"kineshim/status/checks/checkstest"
 )
 
 // These are the driver's questions. It asks them while all other goroutines are blocked.
@@ -39,7 +40,7 @@ func (m *machine) status() *pb.StatusResponse {
 func (m *machine) report() health.Report {
 	st := m.status()
 	m.process.health.Self = m.name
-	return m.process.health.Collect(time.Now(), checks.Datastore(st, time.Now()), checks.Members(st))
+	return m.process.health.Collect(time.Now(), checks.Datastore(st, time.Now()), checkstest.Members(st))
 }
 
 // serves reports whether the machine would answer a new request.

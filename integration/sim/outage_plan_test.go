@@ -11,6 +11,7 @@ import (
 	"kineshim/internal/health"
 	pb "kineshim/proto"
 	"kineshim/status/checks"
+	"kineshim/status/checks/checkstest"
 	"kineshim/status/collector"
 	"kineshim/status/statustext"
 	"kineshim/testkit/testenv"
@@ -170,7 +171,7 @@ func (m *machine) readPlan() (p outagePlan) {
 	status, collector := m.status(), collector.Collector{Self: m.name}
 	var report health.Report
 	for _, at := range []time.Time{time.Now(), time.Now().Add(time.Hour)} {
-		report = collector.Collect(at, checks.Datastore(status, time.Now()), checks.Members(status))
+		report = collector.Collect(at, checks.Datastore(status, time.Now()), checkstest.Members(status))
 	}
 
 	outage := report.Get(health.DatastoreUnavailable, "")

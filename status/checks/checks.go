@@ -8,7 +8,6 @@ import (
 
 	"kineshim/internal/health"
 	pb "kineshim/proto"
-	"kineshim/status/collector"
 )
 
 // view is a status at one moment.
@@ -51,12 +50,4 @@ func Datastore(st *pb.StatusResponse, now time.Time) (all []health.Condition) {
 		}
 	}
 	return append(all, v.otherSideOfSplit()...)
-}
-
-// Members returns the members in a status, without their reports.
-func Members(st *pb.StatusResponse) (all []collector.Member) {
-	for _, n := range st.GetNodes() {
-		all = append(all, collector.Member{Name: n.GetName(), Server: n.GetRole() != pb.WitnessRole})
-	}
-	return all
 }

@@ -79,3 +79,11 @@ func TestPostgres_StuckStartNamesItsStep(t *testing.T) {
 		t.Errorf("%+v", c)
 	}
 }
+
+// Members is checkstest.Members, whose package imports this one.
+func Members(st *pb.StatusResponse) (all []collector.Member) {
+	for _, n := range st.GetNodes() {
+		all = append(all, collector.Member{Name: n.GetName(), Server: n.GetRole() != pb.WitnessRole})
+	}
+	return all
+}

@@ -6,6 +6,7 @@ import (
 
 	pb "kineshim/proto"
 	"kineshim/status/checks"
+	"kineshim/status/checks/checkstest"
 	"kineshim/status/collector"
 	"kineshim/status/statuspage"
 	"kineshim/status/statuspage/pagetest"
@@ -81,7 +82,7 @@ func TestFacts_NoPartContradictsAnother(t *testing.T) {
 	checker := pagetest.New(t)
 	for _, w := range worlds() {
 		st := w.status()
-		r := (&collector.Collector{Self: w.self}).Collect(time.Now(), checks.Datastore(st, time.Now()), checks.Members(st))
+		r := (&collector.Collector{Self: w.self}).Collect(time.Now(), checks.Datastore(st, time.Now()), checkstest.Members(st))
 
 		var c statuspage.Cluster
 		c.Show(r, statustext.Facts(st))

@@ -11,6 +11,7 @@ import (
 	"kineshim/internal/health/healthcode"
 	pb "kineshim/proto"
 	"kineshim/status/checks"
+	"kineshim/status/checks/checkstest"
 	"kineshim/status/collector"
 	"kineshim/status/overview"
 )
@@ -31,7 +32,7 @@ func withoutCarrier(primary string, reachesWitness bool, more ...health.Conditio
 		}}
 
 	own := append(checks.Datastore(st, time.Now()), more...)
-	report := (&collector.Collector{Self: "a"}).Collect(time.Now(), own, checks.Members(st))
+	report := (&collector.Collector{Self: "a"}).Collect(time.Now(), own, checkstest.Members(st))
 	checks.Publish(st, report) // shimctl gets it over the socket
 
 	up := appstatus.Applications{Watched: true, Rows: []appstatus.Application{{Name: "notes", State: appstatus.AppUp}}}

@@ -109,7 +109,8 @@ func (s *alarmedSite) pass(minutes int) []alarm.Message {
 
 		s.collect()
 		if report := *s.report.Load(); !report.Healthy() {
-			s.t.Fatalf("the status is unhealthy: %v, %v", report.Problems().Keys(), report.Where(health.Condition.IsDoubtful).Keys())
+			s.t.Fatalf("the status is unhealthy: %v, %v", report.Problems().Keys(),
+				report.Where(health.Condition.IsDoubtful).Keys())
 		}
 		time.Sleep(time.Minute)
 		synctest.Wait()

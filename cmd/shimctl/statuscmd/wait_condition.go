@@ -142,7 +142,8 @@ func (c *condition) unmet(st *proto.StatusResponse) string {
 	case c.needsAll() && !report.Armed():
 		return cmp.Or(reasons, "failover is not armed")
 	case c.kind == untilHealthy && !report.Healthy():
-		return "the cluster isn't healthy: " + joinReasons(slices.Concat(report.Why(), report.Warnings(), words.Doubts(report)))
+		problems := slices.Concat(report.Why(), report.Warnings(), words.Doubts(report))
+		return "the cluster isn't healthy: " + joinReasons(problems)
 	case c.kind == untilPrimary && st.GetPrimary() != c.node:
 		return st.GetPrimary() + " is the primary"
 	}

@@ -69,7 +69,9 @@ func TestUpgradeCheck_ShowsNextStep(t *testing.T) {
 			func(st *proto.StatusResponse) { st.Busy = "switching over to b" }), upgradeAMember, "b",
 			[]string{"NOT NOW: in progress: switching over to b"}, exitcode.Unsafe},
 		"not while failover is paused": {Variant(running(1, "old", "old", next),
-			func(st *proto.StatusResponse) { st.Armed, st.Paused = false, true }), upgradeAMember, "b",
+			func(st *proto.StatusResponse) {
+				st.Armed, st.Paused, st.NotArmed = false, true, []string{"automatic failover is paused"}
+			}), upgradeAMember, "b",
 			[]string{"NOT NOW: automatic failover is paused"}, exitcode.Unsafe},
 		"a member that was left behind takes no part": {Variant(running(2, next, next, "old"),
 			func(st *proto.StatusResponse) {

@@ -17,7 +17,7 @@ import (
 func Report(st *pb.StatusResponse) health.Report {
 	now := time.Now()
 	collector := collector.Collector{Self: st.GetNode()}
-	r := collector.Collect(now, checks.Datastore(st, now), checks.Members(st))
+	r := collector.Collect(now, checks.Datastore(st, now), Members(st))
 
 	for i := range r {
 		r[i].Unsupported = r[i].Status == health.Unknown
@@ -34,4 +34,12 @@ func WithReport(st *pb.StatusResponse) *pb.StatusResponse {
 	st = proto.CloneOf(st)
 	checks.Publish(st, Report(st))
 	return st
+}
+
+// Members returns the members in a status, without their reports.
+func Members(st *pb.StatusResponse) (all []collector.Member) {
+	for _, n := range st.GetNodes() {
+		all = append(all, collector.Member{Name: n.GetName(), Server: n.GetRole() != pb.WitnessRole})
+	}
+	return all
 }
