@@ -24,7 +24,8 @@ func (n *node) checkClocks(clock probe.Clock, all []reached) health.Report {
 	case err != nil:
 		f.Unsure("timedatectl", "the kernel doesn't report whether its clock is synchronized: %v", err)
 	case !yes:
-		f.Warn(healthcode.ClockWrong, "timedatectl set-ntp true, or install chrony", "this machine's clock is not synchronized")
+		f.Warn(healthcode.ClockWrong, "timedatectl set-ntp true, or install chrony",
+			"this machine's clock is not synchronized")
 	default:
 		f.OK("this machine's clock is synchronized to within %s", formatDuration(maxError))
 	}

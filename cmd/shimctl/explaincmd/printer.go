@@ -121,7 +121,7 @@ func (p *printer) row(name, meaning string) {
 	if first, _, more := strings.Cut(meaning, ". "); more {
 		meaning = first + "."
 	}
-	p.lines(fmt.Sprintf("  %-23s  ", name), []string{meaning})
+	p.lines(fmt.Sprintf("  %-24s  ", name), []string{meaning})
 }
 
 // noBreak stands in for the spaces within backquotes while lines are wrapped, so that commands can be copied.
