@@ -8,6 +8,7 @@ import (
 	"io"
 	"log/slog"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -26,6 +27,8 @@ import (
 	"kineshim/backup/store"
 	"kineshim/internal/config"
 	"kineshim/internal/damage"
+	"kineshim/internal/health"
+	"kineshim/internal/health/observed"
 	"kineshim/internal/timers"
 	"kineshim/kineshim/snapshot"
 	pb "kineshim/proto"
@@ -179,6 +182,20 @@ func (c *cluster) counts() map[string]int {
 	return got
 }
 
+// sayParams stands in for status/words. A detail has the code and the parameters.
+func sayParams(r health.Report) health.Report {
+	r = slices.Clone(r)
+	for i, c := range r {
+		if found, ok := c.Params.(observed.BackupFinding); ok {
+			r[i].Details = []string{found.Text}
+		} else if c.Params != nil {
+			r[i].Details = []string{fmt.Sprintf("%s %+v", c.Code, c.Params)}
+		}
+		r[i].Params = nil
+	}
+	return r
+}
+
 // problems checks that each running node reports exactly the problems with these texts.
 func (c *cluster) problems(want ...string) (s *pb.BackupStatus) {
 	c.Helper()
@@ -284,6 +301,7 @@ func (n *node) create() {
 		Data:       func() (Data, bool) { return cmp.Or(n.stuck.Load(), c.data.Load()), true },
 		Primary:    func() bool { return c.primary.Load() == n },
 		LastForced: func() uint64 { return 0 },
+		Say:        sayParams,
 		Describe: func(context.Context) (_ archive.Config, problem string, _ error) {
 			if c.broken.Load() {
 				problem = "lacks the token"

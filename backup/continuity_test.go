@@ -12,10 +12,11 @@ import (
 	"kineshim/backup/catalog"
 	"kineshim/backup/replay"
 	"kineshim/internal/damage"
+	"kineshim/internal/health/healthcode"
 	"kineshim/kineshim/snapshot"
 )
 
-const rolledBack = "were rolled back"
+const rolledBack = string(healthcode.BackupDiverged)
 
 func (c *cluster) stopBoth() {
 	c.a.stop()

@@ -39,7 +39,7 @@ func TestManager_DumpThatDoesNotLoadIsItsOwnProblem(t *testing.T) {
 		}
 		c.b.restart(time.Minute)
 		c.wait(time.Minute)
-		s := c.problems("the database shop")
+		s := c.problems("Database:shop")
 		if verified, _ := time.Parse(time.RFC3339, s.GetVerified()); time.Since(verified) > 5*time.Minute ||
 			c.list().LastLoaded("shop", catalog.RowsLoad).Time.Before(good.Time) {
 			c.Fatalf("the keys were verified at %v; the dumps are %v", verified, c.list().Dumps("shop"))

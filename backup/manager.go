@@ -17,6 +17,7 @@ import (
 	"kineshim/backup/journal"
 	"kineshim/internal/config"
 	"kineshim/internal/damage"
+	"kineshim/internal/health"
 	"kineshim/internal/timers"
 	"kineshim/kineshim/snapshot"
 	pb "kineshim/proto"
@@ -67,7 +68,9 @@ type Config struct {
 	// enough to start k3s.
 	Describe  func(context.Context) (_ archive.Config, problem string, _ error)
 	Databases Databases
-	Log       *slog.Logger
+	// Say replaces the parameters of conditions with sentences.
+	Say func(health.Report) health.Report
+	Log *slog.Logger
 }
 
 // Manager runs on both data nodes, and uploads on one of them. It is safe for concurrent use.

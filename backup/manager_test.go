@@ -157,12 +157,12 @@ func TestManager_DestinationOutage(t *testing.T) {
 				c.write()
 				c.hold(minOverdue - 5*time.Second)
 				c.wait(10 * time.Second)
-				c.hold(time.Minute, "lacks the changes since")
+				c.hold(time.Minute, "backup_behind")
 				c.b.restart(5 * time.Second)
 				c.wait(3 * time.Second)
-				c.hold(time.Minute, "lacks the changes since")
+				c.hold(time.Minute, "backup_behind")
 				c.wait(idle)
-				s := c.problems("lacks the changes since")
+				s := c.problems("backup_behind")
 				if s.GetUnstoredMs() < (minOverdue+idle).Milliseconds() || s.GetError() == "" {
 					c.Fatalf("status %v", s)
 				}
@@ -232,7 +232,7 @@ func TestManager_SnapshotAfterLostChanges(t *testing.T) {
 			}
 			c.data.Load().Commit(snapshot.Row{Key: "large"})
 			c.wait(idle)
-			c.problems("lacks the changes since")
+			c.problems("backup_behind")
 			for _, n := range []*node{c.a, c.b} {
 				m := n.manager.Load()
 				m.mu.Lock()
@@ -362,7 +362,7 @@ func TestManager_ProblemsSurviveHandovers(t *testing.T) {
 		c.broken.Store(true)
 		c.version.Add(1)
 		c.wait(minOverdue + 7*time.Minute)
-		all := []string{"damaged", "lacks the token", dumpFailingPrefix}
+		all := []string{"damaged", "lacks the token", "backup_dump_failing"}
 		c.problems(all...)
 		c.primary.Store(c.b)
 		c.hold(time.Minute, all...)
@@ -385,7 +385,7 @@ func TestManager_VerificationOverdue(t *testing.T) {
 		c.b.start()
 		c.hold(minOverdue - time.Minute)
 		c.wait(2 * time.Minute)
-		c.problems("lacks the changes since", "has not been verified")
+		c.problems("backup_behind", "backup_unverified")
 		c.setDestination(up)
 		c.wait(maxRetryPause)
 		c.healthy()

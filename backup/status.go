@@ -2,7 +2,6 @@ package backup
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"kineshim/internal/config"
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	pb "kineshim/proto"
 )
 
@@ -56,22 +56,27 @@ type outcomes struct {
 	unverified string
 }
 
+// adoptedError is a failure as the other node has worded it.
+type adoptedError string
+
+func (e adoptedError) Error() string { return string(e) }
+
 // adopt replaces the outcomes of the slow work with the uploader's. If this node takes over, each
 // problem then lasts until the work succeeds.
 func (h *outcomes) adopt(theirs health.Report, now time.Time) {
 	problem := func(code health.Code) string { return strings.Join(theirs.Get(code, "").Details, "; ") }
-	overdue := func(code health.Code, prefix string) failure {
+	overdue := func(code health.Code) failure {
 		if problem(code) == "" {
 			return failure{}
 		}
-		return failure{err: errors.New(strings.TrimPrefix(problem(code), prefix)), since: now.Add(-minOverdue)}
+		return failure{err: adoptedError(problem(code)), since: now.Add(-minOverdue)}
 	}
 	*h = outcomes{
 		read: h.read, upload: h.upload, alone: h.alone, probe: h.probe, damageFound: h.damageFound,
 		damage: problem(healthcode.BackupDamaged), unverified: problem(healthcode.BackupUnverified),
 		incomplete: problem(healthcode.BackupIncomplete),
-		config:     overdue(healthcode.BackupConfigFailing, configFailingPrefix),
-		dump:       overdue(healthcode.BackupDumpFailing, dumpFailingPrefix),
+		config:     overdue(healthcode.BackupConfigFailing),
+		dump:       overdue(healthcode.BackupDumpFailing),
 	}
 	if h.damage == "" {
 		h.damageFound = now // so it is the time at which the problem appeared
@@ -100,7 +105,8 @@ func (m *Manager) Status() *pb.BackupStatus {
 	}
 	if first := conditions.Get(second.Code, ""); second.Fails() ||
 		first.Status == health.OK && second.Status == health.Unknown {
-		setConditions(own, append(conditions.Where(func(c health.Condition) bool { return c.Code != second.Code }), second))
+		others := conditions.Where(func(c health.Condition) bool { return c.Code != second.Code })
+		m.setConditions(own, append(others, second))
 	}
 	return own
 }
@@ -117,19 +123,18 @@ func (m *Manager) ownStatus(now time.Time) *pb.BackupStatus {
 	}
 	s, j := &pb.BackupStatus{Destination: cfg.Backup.To, Unlisted: true}, m.job
 	if j == nil {
-		c := health.Unsure(healthcode.BackupBehind, "", nil).Say("%s", "The data isn't loaded on "+m.Node+".")
+		c := health.Unsure(healthcode.BackupBehind, "", observed.PendingBackup{Unloaded: m.Node})
 		if cfg.BackupKeyFile == "" {
-			c = problem(healthcode.BackupBehind,
-				"backups have a destination but no key, so none are made: run shimctl backup setup")
+			c = health.Fail(healthcode.BackupBehind, "", observed.BackupWithoutKey{})
 		}
-		setConditions(s, health.Report{c})
+		m.setConditions(s, health.Report{c})
 		return s
 	}
 	if s.History = string(j.history); m.uploading {
 		s.Uploader = m.Node
 	}
 	h := m.health
-	unverified := h.unverified
+	unverified := finding(h.unverified)
 	if j.listed {
 		s.Unlisted = false
 		unverified = m.describeListing(s, cfg.Applications.Databases, now)
@@ -146,22 +151,21 @@ func (m *Manager) ownStatus(now time.Time) *pb.BackupStatus {
 	if err != nil {
 		s.Error = fmt.Sprintf("%s: %v", m.Node, err)
 	}
-	var behind string
+	var behind any
 	// An outage counts by the age of what isn't stored, not by its errors, so a silent one is noticed too.
 	if oldest := j.oldestUnstored(s.StoredRevision, m.uploading); !oldest.IsZero() {
 		s.UnstoredMs = max(1, now.Sub(oldest).Milliseconds())
 		if now.Sub(oldest) > max(minOverdue, 3*j.settings.Interval) {
-			behind = "the backup lacks the changes since " + catalog.Format(oldest) + ": " +
-				cmp.Or(s.GetError(), "see the log of "+m.Node)
+			behind = observed.BackupLag{Since: oldest, Server: m.Node, Err: s.GetError()}
 		}
 	}
-	setConditions(s, m.conditions(s, behind, unverified, now))
+	m.setConditions(s, m.conditions(s, behind, unverified, now))
 	return s
 }
 
 // describeListing fills in what is stored, and returns a problem if the verification is overdue. The
 // caller holds mu.
-func (m *Manager) describeListing(s *pb.BackupStatus, databases []config.Application, now time.Time) (problem string) {
+func (m *Manager) describeListing(s *pb.BackupStatus, databases []config.Application, now time.Time) (problem any) {
 	j := m.job
 	own := j.stored.In(j.history)
 	verified := own.Of(catalog.Verified).Latest()
@@ -184,9 +188,9 @@ func (m *Manager) describeListing(s *pb.BackupStatus, databases []config.Applica
 	// A cluster that was switched off gets some time to catch up.
 	starting := now.Sub(j.began) <= minOverdue && m.health.unverified == ""
 	if since.IsZero() || now.Sub(since).Abs() <= verificationOverdue || starting {
-		return ""
+		return nil
 	}
-	return "the backup has not been verified since " + catalog.Format(since) + ": run shimctl backup verify"
+	return observed.OverdueVerification{Since: since}
 }
 
 // oldestUnstored returns the time of the oldest change that should be stored; zero if there is none.

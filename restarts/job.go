@@ -11,6 +11,7 @@ import (
 
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/workloads/rules"
 )
 
@@ -81,7 +82,7 @@ func (j *Job) Step(ctx context.Context, kv etcdserverpb.KVClient, server Server)
 	s := &step{Job: j, server: server}
 	err := s.load(ctx, kv)
 	if errors.Is(err, errInvalid) {
-		invalid := health.Fail(healthcode.RestartStopped, "", nil).Say("The request for a rolling restart is invalid.").Do(CancelCommand)
+		invalid := health.Fail(healthcode.RestartStopped, "", observed.InvalidRestart{})
 		return Result{Conditions: []health.Condition{invalid, health.Pass(healthcode.WindowMissed, s.view.Self)}}, nil
 	}
 	if err != nil {

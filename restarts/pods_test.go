@@ -34,7 +34,7 @@ func (w *world) runUntilActions(count int) time.Duration {
 
 func (w *world) expectAlarmSays(code health.Code, texts ...string) {
 	w.t.Helper()
-	got := strings.Join(w.servers[0].report[code].Details, "\n")
+	got := fmt.Sprint(w.servers[0].report[code].Params)
 	for _, text := range texts {
 		if !strings.Contains(got, text) {
 			w.t.Fatalf("the alarm says %q, want %q", got, text)
@@ -70,13 +70,13 @@ func TestPods_MissingOneIsNoReasonToRebootAgain(t *testing.T) {
 		w.application("camera").startsIn = never
 		w.ask(Reboot)
 		w.runUntilActions(1)
-		if got := w.request().Remedy()[0]; !strings.Contains(got, "sudo reboot") {
-			t.Errorf("before node2 has reported: the first step is %q, want the command to reboot", got)
+		if got := w.request().stopped(); got.HasReported || got.ByHand != "sudo reboot" {
+			t.Errorf("before node2 has reported: got %+v, want the command to reboot", got)
 		}
 
 		w.run(7 * time.Minute)
-		if got := w.request().Remedy()[0]; !strings.HasPrefix(got, "fix what node2 has reported") {
-			t.Errorf("with a missing pod: the first step is %q", got)
+		if got := w.request().stopped(); !got.HasReported || got.Restarting != "node2" {
+			t.Errorf("with a missing pod: got %+v, want the report of node2", got)
 		}
 	})
 }

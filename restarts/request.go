@@ -8,6 +8,7 @@ import (
 
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 )
 
 // AcknowledgeWithin is how long a request waits for both servers, whose timers run every minute.
@@ -155,39 +156,36 @@ func (q Request) Progress() string {
 	return t.Server + " hasn't begun"
 }
 
-// Remedy returns the steps for a request that has stopped, or whose turn doesn't end.
-func (q Request) Remedy() (steps []string) {
-	if t, found := q.find(Begun); found && t.Waiting != "" {
-		steps = append(steps, fmt.Sprintf("fix what %s has reported, and check that it is still running", t.Server))
-	} else if found {
-		steps = append(steps, fmt.Sprintf("get %s running and healthy. If it has never gone down, run there: %s",
-			t.Server, wordings[t.Action].byHand))
-	} else if t, found := q.find(Asked); found {
-		steps = append(steps, fmt.Sprintf("on %s, check the clock, and: "+
-			"systemctl status %s.timer %[2]s", t.Server, healthcode.RestartUnit))
+// Condition returns the result of RestartStopped, whose parameters describe the request in any case.
+func (q Request) Condition() health.Condition {
+	if q.Failed() {
+		return health.Fail(healthcode.RestartStopped, "", q.stopped())
 	}
 
-	return append(steps, "when the problem is fixed, start again, for both servers: "+q.next().Action.command(),
-		"or, to leave the servers as they are: "+CancelCommand)
+	c := health.Pass(healthcode.RestartStopped, "")
+	if q.ID == "" {
+		return c
+	}
+
+	state := observed.RollingRestart{Asked: q.Asked, By: q.By}
+	switch {
+	case q.InProgress():
+		state.InProgress, state.Canceled = true, q.Canceled != ""
+		state.Reason = q.Progress()
+	case !q.Succeeded():
+		state.Canceled = true
+		state.Reason = cmp.Or(q.Canceled, q.Progress())
+	}
+	c.Params = state
+	return c
 }
 
-// Condition returns the result of RestartStopped, whose summary describes the request in any case.
-func (q Request) Condition() health.Condition {
-	c := health.Pass(healthcode.RestartStopped, "")
-	name := fmt.Sprintf("The rolling restart of %s by %s", q.Asked.Format("2006-01-02 15:04 -07:00"), q.By)
-
-	switch {
-	case q.ID == "":
-	case q.Succeeded():
-		c.Summary = name + " has succeeded."
-	case q.Failed():
-		return health.Fail(c.Code, "", nil).Say("%s has stopped.", name).Because(q.Stopped).Do(q.Remedy()...)
-	case q.InProgress() && q.Canceled != "":
-		c.Summary = name + " was canceled, but " + q.Progress() + "."
-	case q.InProgress():
-		c.Summary = name + " is in progress: " + q.Progress() + "."
-	default:
-		c.Summary = name + " was canceled: " + cmp.Or(q.Canceled, q.Progress()) + "."
+func (q Request) stopped() observed.StoppedRestart {
+	begun, _ := q.find(Begun)
+	asked, _ := q.find(Asked)
+	return observed.StoppedRestart{
+		Asked: q.Asked, By: q.By, Reason: q.Stopped,
+		Restarting: begun.Server, HasReported: begun.Waiting != "", Silent: asked.Server,
+		ByHand: wordings[begun.Action].byHand, Command: q.next().Action.command(),
 	}
-	return c
 }

@@ -75,13 +75,18 @@ func (s Store) RequireIdle(ctx context.Context) error {
 }
 
 func (q Request) requireIdle() error {
+	begun, _ := q.find(Begun)
 	switch {
 	case !q.InProgress():
 		return nil
 	case q.isOpen():
 		return fmt.Errorf("%w: %s\nTo wait for it: %s", ErrInProgress, q.Progress(), FollowCommand)
+	case begun.Waiting != "":
+		return fmt.Errorf("%w: %s\nFirst fix what %s has reported, and check that it is still running",
+			ErrInProgress, q.Progress(), begun.Server)
 	}
-	return fmt.Errorf("%w: %s\nFirst %s", ErrInProgress, q.Progress(), q.Remedy()[0])
+	return fmt.Errorf("%w: %s\nFirst get %s running and healthy. If it has never gone down, run there: %s",
+		ErrInProgress, q.Progress(), begun.Server, wordings[begun.Action].byHand)
 }
 
 // Submit stores a new request, unless another one is in progress.

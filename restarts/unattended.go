@@ -9,6 +9,7 @@ import (
 
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 )
 
 // AllowRebootFile lets the update window reboot its server, if root owns it.
@@ -106,27 +107,23 @@ func (s *step) windowCondition(work Work) health.Condition {
 
 	switch {
 	case s.windowErr != nil:
-		return health.Fail(c.Code, self, nil).Say("%s can't read the update window.", self).Because(s.windowErr.Error()).
-			Do("set it again: see shimctl maintenance window --help")
+		return health.Fail(c.Code, self, observed.InvalidWindow{Err: s.windowErr.Error()})
 	case s.window == nil:
 		return c
 	case work.Action != "" && time.Now().After(s.memory.Due.By) && !runsLate:
-		return health.Fail(c.Code, self, nil).Say("The update window has passed, and %s must still %s.", self, work.Action.Verb()).
-			Because(self+": "+work.Why, prevented).
-			Do("when the cluster is otherwise healthy, for both servers: " + work.Action.command())
+		return health.Fail(c.Code, self, observed.MissedWindow{
+			Action: work.Action.Verb(), Why: work.Why, Prevented: prevented, Command: work.Action.command(),
+		})
 	}
 
-	c.Summary = "The update window is " + s.window.String() + "."
-	if work.Withheld != "" {
-		c = c.Because(self + " needs a reboot, which the window won't do: " + work.Withheld + ".")
-	}
+	window := observed.UpdateWindow{Window: s.window.String(), Withheld: work.Withheld}
 	if s.request.Failed() { // the window is blocked
+		c.Params = window
 		return c
 	}
 
-	if work.Action != "" {
-		c = c.Because(fmt.Sprintf("%s will %s in it: %s.", self, work.Action.Verb(), work.Why))
-	}
+	window.Action, window.Why = work.Action.Verb(), work.Why
+	c.Params = window
 	for _, code := range work.Cures {
 		c = c.Add(healthcode.Defers, string(code))
 	}

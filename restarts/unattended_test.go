@@ -2,12 +2,12 @@ package restarts
 
 import (
 	"errors"
-	"slices"
 	"testing"
 	"time"
 
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 )
 
 // withWork simulates servers that need these actions, and have a window from 01:00 to 02:00.
@@ -81,8 +81,9 @@ func TestWindow_MissedIsAnAlarmUntilTheNextRun(t *testing.T) {
 		w.run(time.Hour)
 
 		w.expect("", healthcode.WindowMissed)
-		if c := w.servers[0].report[healthcode.WindowMissed]; !slices.Contains(c.Details, "paused") {
-			t.Errorf("the cause is missing: %q", c.Details)
+		missed, _ := w.servers[0].report[healthcode.WindowMissed].Params.(observed.MissedWindow)
+		if missed.Prevented != "paused" {
+			t.Errorf("the cause is missing: %+v", missed)
 		}
 
 		w.run(24 * time.Hour)

@@ -221,7 +221,7 @@ func (m *machine) RequireHealthy(_ context.Context, ignore func(health.Condition
 	m.readyWhenAsked = m.readyPods()
 	for _, c := range m.report {
 		if c.Fails() && !ignore(c) {
-			return errors.New(c.Summary)
+			return errors.New(c.Key())
 		}
 	}
 	return nil

@@ -10,7 +10,9 @@ import (
 	"slices"
 	"strings"
 
+	"kineshim/internal/cli/termsafe"
 	"kineshim/internal/fsutil"
+	"kineshim/internal/health/observed"
 	pb "kineshim/proto"
 )
 
@@ -92,7 +94,7 @@ func (w *Worker) restoreDatabase(ctx context.Context, s stage, name string) erro
 	if all := w.failures[name]; len(all) >= attempts {
 		return all[len(all)-1]
 	}
-	w.report("restoring the database " + name)
+	w.report(observed.UnfinishedRecovery{Database: termsafe.Line(name)})
 	settings, err := os.ReadFile(s.path(name + settingsSuffix))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err

@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 
+	"kineshim/internal/health/observed"
 	"kineshim/kineshim/snapshot"
 )
 
@@ -14,7 +15,7 @@ func (w *Worker) restoreKeys(ctx context.Context, s stage) error {
 	if !s.has(snapshotFile) {
 		return nil
 	}
-	w.report(fmt.Sprintf("restoring %d keys; don't start k3s yet", w.plan.Keys))
+	w.report(observed.UnfinishedRecovery{Keys: w.plan.Keys})
 
 	keys, revision, err := w.Count(ctx)
 	if err != nil {

@@ -3,6 +3,7 @@ package recovery
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"os"
@@ -157,7 +158,9 @@ func (c *fakeCluster) run(t *testing.T) (warnings string) {
 			}
 		}()
 		w.Run(ctx)
-		warnings = strings.Join(w.Condition().Details, "\n")
+		if c := w.Condition(); c.Fails() {
+			warnings = fmt.Sprintf("%+v", c.Params)
+		}
 	})
 	return warnings
 }
@@ -184,7 +187,7 @@ func TestWorker_Obstacles(t *testing.T) {
 		name, effects, warning string
 		prepare                func(*fakeCluster)
 	}{
-		{"standby", "", "shimctl promote node1", func(c *fakeCluster) { c.standby = true }},
+		{"standby", "", "AwaitsPromotion:true", func(c *fakeCluster) { c.standby = true }},
 		{"other keys", "", "shimctl backup restore --from", func(c *fakeCluster) { c.keys, c.revision = 9, 10 }},
 		{"keys fail", "", "don't start k3s", func(c *fakeCluster) { c.refuse = "keys" }},
 		{"forced promotion", "keys alarms applications shop backup", "", func(c *fakeCluster) { c.revision = 1 << 37 }},

@@ -8,6 +8,7 @@ import (
 
 	"kineshim/internal/config"
 	"kineshim/internal/config/settings"
+	"kineshim/internal/health/observed"
 )
 
 // restoreSettings adds the staged settings with that name to the cluster settings.
@@ -16,7 +17,7 @@ func (w *Worker) restoreSettings(ctx context.Context, s stage, name string) erro
 	if !s.has(file) {
 		return nil
 	}
-	w.report("restoring the settings for " + name)
+	w.report(observed.UnfinishedRecovery{Settings: name})
 
 	if err := w.addMissingSections(ctx, s.path(file)); err != nil {
 		return fmt.Errorf("can't restore the settings for %s: %w. Correct %s, which is retried every minute, or delete it",

@@ -3,7 +3,6 @@ package recovery
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"log/slog"
@@ -18,6 +17,7 @@ import (
 	"kineshim/internal/config/settings"
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/internal/timers"
 	pb "kineshim/proto"
 )
@@ -60,9 +60,9 @@ type Worker struct {
 	// History returns the new cluster's history, and false while its data isn't loaded.
 	History func() (catalog.History, bool)
 
-	// warnings is what Condition reports. It is nil until the worker has something to say.
-	warnings atomic.Pointer[[]string]
-	plan     plan
+	// condition is nil until the worker has something to say.
+	condition atomic.Pointer[health.Condition]
+	plan      plan
 	// incompletePasses counts the passes in which a database or the origin has failed.
 	incompletePasses int
 	// failures has the errors of each database's restores.
@@ -73,25 +73,28 @@ type Worker struct {
 
 // Condition says what the worker is doing or waiting for.
 func (w *Worker) Condition() health.Condition {
-	warnings := w.warnings.Load()
-	if warnings == nil {
-		return health.Unsure(healthcode.RecoveryIncomplete, w.Node, nil)
+	if c := w.condition.Load(); c != nil {
+		return *c
 	}
-	if len(*warnings) == 0 {
-		return health.Pass(healthcode.RecoveryIncomplete, w.Node)
-	}
-	return health.Fail(healthcode.RecoveryIncomplete, w.Node, nil).Say("The recovery from the backup is incomplete.").
-		Because(*warnings...).Do("follow the warning about the recovery")
+	return health.Unsure(healthcode.RecoveryIncomplete, w.Node, nil)
 }
 
-// report replaces the warnings that Condition shows. Without texts, the condition passes.
-func (w *Worker) report(texts ...string) {
-	warnings := make([]string, len(texts))
-	for i, text := range texts {
-		oneLine := strings.Join(strings.Fields(text), " ")
-		warnings[i] = "recovery from the backup: " + termsafe.Line(oneLine)
+func (w *Worker) report(state observed.UnfinishedRecovery) {
+	w.condition.Store(new(health.Fail(healthcode.RecoveryIncomplete, w.Node, state)))
+}
+
+// reportProblems passes the condition if there are none.
+func (w *Worker) reportProblems(texts []string) {
+	if len(texts) == 0 {
+		w.condition.Store(new(health.Pass(healthcode.RecoveryIncomplete, w.Node)))
+		return
 	}
-	w.warnings.Store(&warnings)
+
+	var lines []string
+	for _, text := range texts {
+		lines = append(lines, termsafe.Line(strings.Join(strings.Fields(text), " ")))
+	}
+	w.report(observed.UnfinishedRecovery{Errors: lines})
 }
 
 // Run repeats the remaining steps until the stage is gone, or ctx is canceled.
@@ -102,7 +105,7 @@ func (w *Worker) Run(ctx context.Context) {
 	for {
 		done, problems := w.pass(ctx)
 		if done {
-			w.report()
+			w.reportProblems(nil)
 			return
 		}
 		if ctx.Err() != nil {
@@ -111,7 +114,7 @@ func (w *Worker) Run(ctx context.Context) {
 
 		pause := pollEvery
 		if w.Primary() {
-			w.report(problems...)
+			w.reportProblems(problems)
 			if !slices.Equal(problems, logged) {
 				w.Log.Warn("the recovery from the backup is incomplete; retrying", "problems", problems)
 				logged = problems
@@ -119,7 +122,7 @@ func (w *Worker) Run(ctx context.Context) {
 			pause = retryAfter
 			retryAfter = min(2*retryAfter, lastRetry)
 		} else {
-			w.report(fmt.Sprintf("waiting until %s is the primary. If the other server is, run: shimctl promote %[1]s", w.Node))
+			w.report(observed.UnfinishedRecovery{AwaitsPromotion: true})
 		}
 
 		if !timers.Sleep(ctx, pause) {

@@ -9,6 +9,7 @@ import (
 	"kineshim/internal/disk"
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/internal/timers"
 	"kineshim/postgres/pgproxy"
 	"kineshim/postgres/postmaster"
@@ -83,15 +84,14 @@ func (s *Server) MemoryCondition(self string, process *postmaster.Supervisor) he
 	if kill == nil || time.Since(kill.At) > reportKillFor {
 		return health.Pass(healthcode.OutOfMemory, self)
 	}
-	victim := "a PostgreSQL process"
+
+	victim := observed.MemoryKill{PID: kill.PID, LogPath: process.LogPath()}
 	if s != nil {
 		if query := s.killed.Load(); query != nil && query.kill == kill {
-			victim = "a query in database " + query.database
+			victim.Database = query.database
 		}
 	}
-	c := health.Fail(healthcode.OutOfMemory, self, nil).Say("%s ran out of memory, and the kernel killed %s.", self, victim).
-		Do(fmt.Sprintf("add memory, or fix the query. To see it, on %s: sudo grep -A1 'PID %d' %s",
-			self, kill.PID, process.LogPath()))
+	c := health.Fail(healthcode.OutOfMemory, self, victim)
 	c.At = kill.At
 	return c
 }
@@ -99,8 +99,8 @@ func (s *Server) MemoryCondition(self string, process *postmaster.Supervisor) he
 // SpaceCondition returns the result of the check DatabasesReadOnly. s may be nil.
 func (s *Server) SpaceCondition(self string) health.Condition {
 	if s != nil && s.space != nil && s.Gate.Closed() == "" {
-		if c := s.space.failing.Load(); c != nil {
-			return *c
+		if low := s.space.failing.Load(); low != nil {
+			return health.Fail(healthcode.DatabasesReadOnly, self, *low)
 		}
 	}
 	return health.Pass(healthcode.DatabasesReadOnly, self)
@@ -112,7 +112,7 @@ func (s *Server) CheckSpace() error {
 		return nil
 	}
 	if short := s.space.shortages(0); len(short) > 0 {
-		return fmt.Errorf("disk space is low: %s", short[0])
+		return fmt.Errorf("disk space is low: %s has %s", short[0].Server, short[0].Lack)
 	}
 	return nil
 }

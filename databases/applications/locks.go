@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"kineshim/internal/health/observed"
 	"kineshim/postgres/pgshared"
 )
 
@@ -14,19 +15,6 @@ const (
 	spareShare = 20
 	// recentError is how long a database's own error for lack of memory counts against it.
 	recentError = time.Second
-)
-
-var (
-	filledLockTable = offense{
-		deed: "filled PostgreSQL's lock table",
-		remedy: "make the application hold fewer locks at a time. If it needs them all, raise " +
-			"max_locks_per_transaction in postgres.settings",
-	}
-	filledPredicateLockTable = offense{
-		deed: "filled PostgreSQL's table of predicate locks",
-		remedy: "make the application's serializable transactions smaller, or raise " +
-			"max_pred_locks_per_transaction in postgres.settings",
-	}
 )
 
 // checkLocks disconnects the database with the most locks if the table is full. Their number doesn't show
@@ -43,7 +31,7 @@ func (g *sharedGuard) checkLocks(ctx context.Context, locks pgshared.Table, susp
 	// A transaction that overflows the table releases its locks at once, so a probe would miss it.
 	hasOverflowed := largest.amount >= locks.Size/2 && time.Since(g.relay.OutOfMemoryAt(largest.database)) < recentError
 	if hasOverflowed {
-		g.disconnect(largest.database, largest.sessions, filledLockTable)
+		g.disconnect(largest.database, largest.sessions, observed.LockTable)
 		return nil
 	}
 
@@ -52,7 +40,7 @@ func (g *sharedGuard) checkLocks(ctx context.Context, locks pgshared.Table, susp
 		return err
 	}
 	if largest.database == suspect {
-		g.disconnect(largest.database, largest.sessions, filledLockTable)
+		g.disconnect(largest.database, largest.sessions, observed.LockTable)
 	} else {
 		g.suspect = largest.database
 	}
@@ -62,6 +50,6 @@ func (g *sharedGuard) checkLocks(ctx context.Context, locks pgshared.Table, susp
 // checkPredicateLocks needs no probe, because their table has a fixed size.
 func (g *sharedGuard) checkPredicateLocks(locks pgshared.Table) {
 	if largest := largestHolding(locks.BySession, g.relay.DatabaseOf); largest.amount >= locks.Size {
-		g.disconnect(largest.database, largest.sessions, filledPredicateLockTable)
+		g.disconnect(largest.database, largest.sessions, observed.PredicateLockTable)
 	}
 }

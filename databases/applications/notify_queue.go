@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"kineshim/internal/disk"
+	"kineshim/internal/health/observed"
 	"kineshim/postgres/pgproxy"
 	"kineshim/postgres/pgshared"
 )
@@ -15,11 +16,6 @@ const (
 	minQueueBytes, maxQueueBytes = 16 << 20, 256 << 20
 	queueShare                   = 10
 )
-
-var filledNotifyQueue = offense{
-	deed:   "filled PostgreSQL's notification queue",
-	remedy: "make the application read from its LISTEN connections, and keep long transactions out of them",
-}
 
 // queueLimit returns the size at which the queue is full. That is sooner once it has taken half of the
 // space that applications had left, so that it doesn't make them all read-only.
@@ -77,7 +73,7 @@ func (g *sharedGuard) checkQueue(usage pgshared.Usage) {
 	}
 
 	if pid, found := g.queue.holder(usage.Busy, listeners); found {
-		g.disconnect(g.relay.DatabaseOf(pid), []int{pid}, filledNotifyQueue)
+		g.disconnect(g.relay.DatabaseOf(pid), []int{pid}, observed.NotifyQueue)
 		// The queue may stay large until that process has exited, which is no other listener's fault.
 		clear(g.queue.behind)
 	}

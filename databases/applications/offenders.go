@@ -1,15 +1,14 @@
 package applications
 
 import (
-	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 )
 
 const (
@@ -24,20 +23,13 @@ const (
 	reportOffenseFor = 24 * time.Hour
 )
 
-// offense is a way in which a database stops the others.
-type offense struct {
-	// deed completes "it ...".
-	deed, remedy string
-}
+// deed is the reason for a disconnection, for clients, the log and the history.
+func deed(filled observed.SharedResource) string { return "it filled PostgreSQL's " + string(filled) }
 
-// offender is a database's latest series of offenses.
+// offender is a database that has stopped the others, with the sessions of its last offense.
 type offender struct {
-	offense
-	count int
-	// at, sessions and refusal are those of the last offense.
-	at       time.Time
+	observed.Offender
 	sessions []int
-	refusal  time.Duration
 }
 
 // offenders remembers which databases were disconnected. It is safe for concurrent use.
@@ -51,31 +43,32 @@ type offenders struct {
 
 // add notes an offense, and returns for how long the database is refused. It isn't new while a process of the
 // last one is still exiting. The history gets only the start of a series, which could otherwise fill it.
-func (o *offenders) add(database string, sessions []int, what offense, now time.Time) (_ time.Duration, isNew bool) {
+func (o *offenders) add(database string, sessions []int, what observed.SharedResource,
+	now time.Time) (_ time.Duration, isNew bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
 	last := o.byDatabase[database]
-	if now.Sub(last.at) > repeatWithin {
+	if now.Sub(last.At) > repeatWithin {
 		last = offender{}
 	}
 	if slices.ContainsFunc(sessions, func(pid int) bool { return slices.Contains(last.sessions, pid) }) {
 		return 0, false
 	}
 
-	next := offender{offense: what, count: last.count + 1, at: now, sessions: sessions}
-	if last.count > 0 {
-		next.refusal = min(max(firstRefusal, 2*last.refusal), maxRefusal)
+	next := observed.Offender{Database: database, Count: last.Count + 1, Filled: what, At: now}
+	if last.Count > 0 {
+		next.Refusal = min(max(firstRefusal, 2*last.Refusal), maxRefusal)
 	}
-	if what != last.offense {
-		o.record(healthcode.DatabaseDisconnected, fmt.Sprintf("kineshim disconnected database %s: it %s", database, what.deed))
+	if what != last.Filled {
+		o.record(healthcode.DatabaseDisconnected, "kineshim disconnected database "+database+": "+deed(what))
 	}
 
 	if o.byDatabase == nil {
 		o.byDatabase = map[string]offender{}
 	}
-	o.byDatabase[database] = next
-	return next.refusal, true
+	o.byDatabase[database] = offender{next, sessions}
+	return next.Refusal, true
 }
 
 // conditions returns the results of the checks DatabaseDisconnected and DatabaseRefused.
@@ -83,35 +76,26 @@ func (o *offenders) conditions(self string, now time.Time) []health.Condition {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
-	disconnected := o.describe(healthcode.DatabaseDisconnected, self, "was disconnected", func(last offender) bool {
-		return now.Sub(last.at) < reportOffenseFor
-	})
-	refused := o.describe(healthcode.DatabaseRefused, self, "is refused after each repeat", func(last offender) bool {
-		return last.refusal > 0 && now.Sub(last.at) < last.refusal+reportRefusalFor
-	})
-	return []health.Condition{disconnected, refused}
-}
-
-// describe returns a condition that fails if any offender matches. The caller holds mu.
-func (o *offenders) describe(code health.Code, self, consequence string, matches func(offender) bool) health.Condition {
-	c := health.Fail(code, self, nil)
-	var sentences []string
+	var disconnected, refused []observed.Offender
 	for _, database := range slices.Sorted(maps.Keys(o.byDatabase)) {
-		last := o.byDatabase[database]
-		if !matches(last) {
-			continue
+		last := o.byDatabase[database].Offender
+		if now.Sub(last.At) < reportOffenseFor {
+			disconnected = append(disconnected, last)
 		}
-
-		sentences = append(sentences, fmt.Sprintf("Database %s %s, and %s.", database, last.deed, consequence))
-		detail := fmt.Sprintf("database %s %s at %s UTC", database, last.deed, last.at.UTC().Format(time.DateTime))
-		if last.refusal > 0 {
-			detail += fmt.Sprintf(" (%d times in a row), and was refused for %v", last.count, last.refusal)
+		if last.Refusal > 0 && now.Sub(last.At) < last.Refusal+reportRefusalFor {
+			refused = append(refused, last)
 		}
-		c = c.Because(detail).Do(last.remedy)
 	}
 
-	c.Summary = strings.Join(sentences, " ")
-	return c.PassIfEmpty()
+	result := func(code health.Code, all []observed.Offender) health.Condition {
+		if len(all) == 0 {
+			return health.Pass(code, self)
+		}
+		return health.Fail(code, self, observed.Offenders{Databases: all})
+	}
+	return []health.Condition{
+		result(healthcode.DatabaseDisconnected, disconnected), result(healthcode.DatabaseRefused, refused),
+	}
 }
 
 // SharedConditions returns the results of the checks DatabaseDisconnected and DatabaseRefused. s may be nil.

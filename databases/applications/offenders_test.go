@@ -1,11 +1,13 @@
 package applications
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/observed"
 )
 
 func TestOffenders_RepeatsAreRefusedLonger(t *testing.T) {
@@ -16,7 +18,7 @@ func TestOffenders_RepeatsAreRefusedLonger(t *testing.T) {
 		t.Helper()
 		all := o.conditions("node1", now.Add(after))
 		for i, want := range []bool{disconnected, refused} {
-			if c := all[i]; c.Fails() != want || strings.Contains(c.Summary, "jobs") != want {
+			if c := all[i]; c.Fails() != want || strings.Contains(fmt.Sprint(c.Params), "jobs") != want {
 				t.Errorf("after %v: %+v; want it to fail: %t", after, c, want)
 			}
 		}
@@ -24,11 +26,11 @@ func TestOffenders_RepeatsAreRefusedLonger(t *testing.T) {
 
 	expect(0, false, false)
 	for pid, seconds := range []time.Duration{0, 30, 60, 120, 240, 300, 300} {
-		refusal, isNew := o.add("jobs", []int{pid}, filledLockTable, now)
+		refusal, isNew := o.add("jobs", []int{pid}, observed.LockTable, now)
 		if !isNew || refusal != seconds*time.Second {
 			t.Errorf("offense %d: add() = %v, %t; want %d s", pid+1, refusal, isNew, seconds)
 		}
-		if _, isNew := o.add("jobs", []int{99, pid}, filledLockTable, now); isNew {
+		if _, isNew := o.add("jobs", []int{99, pid}, observed.LockTable, now); isNew {
 			t.Error("a process that is still exiting counts as a repeat")
 		}
 		expect(refusal+time.Minute, true, pid > 0)
@@ -40,7 +42,7 @@ func TestOffenders_RepeatsAreRefusedLonger(t *testing.T) {
 
 	expect(repeatWithin, true, false)
 	expect(reportOffenseFor, false, false)
-	if refusal, _ := o.add("jobs", []int{100}, filledLockTable, now.Add(repeatWithin)); refusal != 0 || events != 2 {
+	if refusal, _ := o.add("jobs", []int{100}, observed.LockTable, now.Add(repeatWithin)); refusal != 0 || events != 2 {
 		t.Errorf("a later offense is refused for %v, and makes %d events", refusal, events)
 	}
 }

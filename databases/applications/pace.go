@@ -2,13 +2,12 @@ package applications
 
 import (
 	"context"
-	"fmt"
 	"sync"
 	"time"
 
-	"kineshim/internal/bytesize"
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/internal/timers"
 	"kineshim/postgres/replication"
 )
@@ -109,8 +108,6 @@ func (p *pacer) condition() health.Condition {
 	if p.largeSince.IsZero() || time.Since(p.largeSince) < lagsAfter || w == nil {
 		return health.Pass(healthcode.BulkWrite, "")
 	}
-	return health.Fail(healthcode.BulkWrite, "", nil).Say("An application writes faster than the standby can store.").
-		Because(fmt.Sprintf("the standby lacks %s of WAL, while session %d runs %s in database %s",
-			bytesize.Format(p.last.Bytes), w.PID, w.Command, w.Database)).
-		Do("let that statement finish. In the future, split it into batches of a few megabytes")
+	return health.Fail(healthcode.BulkWrite, "",
+		observed.BulkWrite{BacklogBytes: p.last.Bytes, PID: int(w.PID), Command: w.Command, Database: w.Database})
 }

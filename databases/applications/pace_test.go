@@ -2,6 +2,7 @@ package applications
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"strings"
 	"sync"
@@ -74,7 +75,7 @@ func TestPacer_NamesAStatementThatItCannotSlow(t *testing.T) {
 			time.Sleep(5 * time.Second)
 			began, got := time.Now(), p.condition()
 			if p.pause(t.Context()); time.Since(began) != c.pause ||
-				strings.Contains(strings.Join(got.Details, ""), "session 7 runs UPDATE in database shop") == c.failing {
+				strings.Contains(fmt.Sprintf("%+v", got.Params), "PID:7 Command:UPDATE Database:shop") == c.failing {
 				t.Errorf("%s: a pause of %v, and %+v", name, time.Since(began), got)
 			}
 			if time.Sleep(time.Minute); p.condition().Fails() {

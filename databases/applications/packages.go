@@ -3,7 +3,6 @@ package applications
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -14,6 +13,7 @@ import (
 	"kineshim/internal/damage"
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/internal/timers"
 	"kineshim/postgres"
 	"kineshim/postgres/pgserver"
@@ -66,27 +66,27 @@ func (p *Packages) Run(ctx context.Context) {
 
 // check updates the results, and what is known about each database.
 func (p *Packages) check(ctx context.Context, known map[string]contents) {
-	c := health.Fail(healthcode.PackageMissing, p.Node, nil).Say("%s lacks a locale or an extension that a database needs.", p.Node).
-		Do("on " + p.Node + ", install what is missing. Until then, that database fails while it is the primary")
-	if program := p.searchReplaced().uninstalled; program != "" {
-		c = health.Fail(healthcode.PackageMissing, p.Node, nil).Say("PostgreSQL on %s is running, but no longer installed.", p.Node).
-			Because(p.Node + ": " + program + " is missing").
-			Do("on " + p.Node + ", install that version of PostgreSQL again before any restart")
-	}
+	uninstalled := p.searchReplaced().uninstalled
 
 	var updates extensionUpdates
+	var missing observed.MissingPackages
 	for _, a := range p.Postgres.Conf.Applications() {
 		has := p.inspect(ctx, a.Database, known[a.Database])
 		known[a.Database] = has
 
 		updates.add(a.Database, has)
-		for _, err := range p.missing(ctx, a, has) {
-			c = c.Because(p.Node + ": " + err.Error())
-		}
+		p.addMissing(ctx, &missing, a, has)
 	}
-
 	p.updates.Store(&updates)
-	p.last.Store(new(c.PassIfEmpty()))
+
+	c := health.Pass(healthcode.PackageMissing, p.Node)
+	switch {
+	case uninstalled != "":
+		c = health.Fail(c.Code, p.Node, observed.PostgresUninstalled{Program: uninstalled})
+	case len(missing.Errors)+len(missing.Locales)+len(missing.Libraries) > 0:
+		c = health.Fail(c.Code, p.Node, missing)
+	}
+	p.last.Store(&c)
 }
 
 // inspect keeps the last needs while PostgreSQL or the database is unavailable, which other checks report.
@@ -116,19 +116,20 @@ func (p *Packages) inspect(ctx context.Context, database string, last contents) 
 	return last
 }
 
-func (p *Packages) missing(ctx context.Context, a postgres.Application, has contents) []error {
+func (p *Packages) addMissing(ctx context.Context, to *observed.MissingPackages, a postgres.Application, has contents) {
 	installed := p.Postgres.Conf.Packages()
 	a.Extensions = slices.Concat(a.Extensions, has.extensions)
-	all := installed.Missing(ctx, a)
-	if has.localeError != "" && len(all) == 0 {
-		all = append(all, fmt.Errorf("database %s: %s Install that locale, and restart kineshim",
-			a.Database, has.localeError))
+
+	errs := installed.Missing(ctx, a)
+	for _, err := range errs {
+		to.Errors = append(to.Errors, err.Error())
+	}
+	if has.localeError != "" && len(errs) == 0 {
+		to.Locales = append(to.Locales, observed.DatabaseNeed{Database: a.Database, What: has.localeError})
 	}
 	for _, library := range installed.Preloads(a) {
 		if p.Postgres.Conf.IsLeftOut(library) {
-			all = append(all, fmt.Errorf("database %s: PostgreSQL can't load the library %s, and runs without it. "+
-				"Reinstall its package, and restart kineshim", a.Database, library))
+			to.Libraries = append(to.Libraries, observed.DatabaseNeed{Database: a.Database, What: library})
 		}
 	}
-	return all
 }

@@ -68,5 +68,6 @@ func (p *Packages) RestartCondition() health.Condition {
 	case replaced.err == nil || cannotSearch:
 		return health.Pass(healthcode.RestartNeeded, p.Node)
 	}
-	return health.Unsure(healthcode.RestartNeeded, p.Node, observed.FailedSearch{Err: replaced.err.Error()})
+	return health.Unsure(healthcode.RestartNeeded, p.Node,
+		observed.FailedSearch{Err: "search for replaced files: " + replaced.err.Error()})
 }

@@ -7,6 +7,7 @@ import (
 
 	"kineshim/internal/disk"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/internal/netio/pgwire"
 	"kineshim/internal/process/loglimit"
 	"kineshim/internal/timers"
@@ -121,8 +122,8 @@ func (g *sharedGuard) noteOutcome(err error) {
 }
 
 // disconnect closes all sessions of a database, given those that are at fault.
-func (g *sharedGuard) disconnect(database string, sessions []int, what offense) {
-	why := "it " + what.deed
+func (g *sharedGuard) disconnect(database string, sessions []int, what observed.SharedResource) {
+	why := deed(what)
 	if refusal, isNew := g.offenders.add(database, sessions, what, time.Now()); isNew {
 		g.relay.Suspend(database, refusal, why)
 		g.log.Warn("disconnected a database", "database", database, "why", why, "refusedFor", refusal)

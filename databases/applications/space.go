@@ -11,6 +11,7 @@ import (
 
 	"kineshim/internal/disk"
 	"kineshim/internal/health"
+	"kineshim/internal/health/observed"
 	"kineshim/internal/process/loglimit"
 	"kineshim/internal/timers"
 	"kineshim/postgres/admin"
@@ -51,7 +52,7 @@ type spaceGuard struct {
 	// input is locked while applications' input is held back.
 	input sync.RWMutex
 	// failing is nil unless writes are stopped.
-	failing atomic.Pointer[health.Condition]
+	failing atomic.Pointer[observed.LowSpace]
 
 	mu sync.Mutex // guards shortAt
 	// shortAt is when each server's disk was last below its stop mark.
@@ -125,16 +126,16 @@ func (g *spaceGuard) lack(name string, d disk.State) string {
 }
 
 // shortages describes the disks that lack space, even if this server's gets some bytes back.
-func (g *spaceGuard) shortages(returning int64) (all []string) {
+func (g *spaceGuard) shortages(returning int64) (all []observed.Shortage) {
 	for name, d := range g.disks() {
 		if name == g.self && !d.Low {
 			d.Free += returning
 		}
 		if lack := g.lack(name, d); lack != "" {
-			all = append(all, name+" has "+lack)
+			all = append(all, observed.Shortage{Server: name, Lack: lack})
 		}
 	}
-	slices.Sort(all)
+	slices.SortFunc(all, func(a, b observed.Shortage) int { return cmp.Compare(a.Server, b.Server) })
 	return all
 }
 
@@ -200,12 +201,12 @@ func (g *spaceGuard) stop(ctx context.Context) {
 		}
 	}
 	g.restrict(ctx, g.shortages(0))
-	g.log.Warn("disk space is low: applications' databases are read-only", "why", g.failing.Load().Details)
+	g.log.Warn("disk space is low: applications' databases are read-only", "why", *g.failing.Load())
 }
 
 // restrict makes sessions read-only. Clients can override that, and some drivers always do, so it
 // refuses those of a database that still grows.
-func (g *spaceGuard) restrict(ctx context.Context, short []string) {
+func (g *spaceGuard) restrict(ctx context.Context, short []observed.Shortage) {
 	if g.primary() {
 		g.measuredAt = time.Now()
 		g.measuredFree = g.disks()[g.self].Free
@@ -222,6 +223,5 @@ func (g *spaceGuard) restrict(ctx context.Context, short []string) {
 	g.refuseActive(all, len(g.refused) > refusedBefore)
 
 	g.relay.Restrict(&pgproxy.Restriction{Refused: g.refused})
-	c := g.describe(ctx, short, all)
-	g.failing.Store(&c)
+	g.failing.Store(g.describe(ctx, short, all))
 }

@@ -2,14 +2,11 @@ package applications
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 
-	"kineshim/internal/bytesize"
 	"kineshim/internal/disk"
-	"kineshim/internal/health"
-	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/postgres/admin"
 )
 
@@ -20,10 +17,10 @@ const (
 	worthShrinking = 10
 )
 
-// describe gives sizes and blames no database, because something else may have filled the disk.
-func (g *spaceGuard) describe(ctx context.Context, short []string, all []admin.DatabaseUsage) health.Condition {
-	c := health.Fail(healthcode.DatabasesReadOnly, g.self, nil).Say("Applications' databases are read-only: disk space is low.").
-		Because(short...)
+// describe returns the parameters of DatabasesReadOnly.
+func (g *spaceGuard) describe(ctx context.Context, short []observed.Shortage,
+	all []admin.DatabaseUsage) *observed.LowSpace {
+	low := &observed.LowSpace{Shortages: short}
 
 	var databaseBytes, missingBytes int64
 	for _, d := range all {
@@ -40,30 +37,22 @@ func (g *spaceGuard) describe(ctx context.Context, short []string, all []admin.D
 		lacksBytes := g.lack(name, d) != "" && d.Free < d.ResumeMark()
 		if lacksBytes && own != nil {
 			missingBytes = max(missingBytes, d.ResumeMark()-d.Free)
-			c = c.Because(g.describeDisk(name, d, databaseBytes, own))
+			low.Disks = append(low.Disks, g.diskUse(name, d, databaseBytes, own))
 		}
 	}
 
 	for i, d := range all {
-		size := fmt.Sprintf("database %s has %s", d.Name, bytesize.Format(d.Bytes))
-		switch {
-		case g.filled[d.Name] != "":
-			c = c.Because(fmt.Sprintf("%s, and was active while PostgreSQL's %s kept growing, so its "+
-				"connections are refused", size, g.filled[d.Name]))
-		case slices.Contains(g.refused, d.Name):
-			c = c.Because(size + ", and kept growing, so its connections are refused")
-		case slices.Contains(g.writers, d.Name):
-			c = c.Because(size + ", and was writing")
-		case i < namedDatabases:
-			c = c.Because(size)
+		size := observed.DatabaseSize{
+			Name: d.Name, Bytes: d.Bytes, Filled: g.filled[d.Name],
+			Refused: slices.Contains(g.refused, d.Name), WasWriting: slices.Contains(g.writers, d.Name),
+		}
+		if i < namedDatabases || size.Filled != "" || size.Refused || size.WasWriting {
+			low.Databases = append(low.Databases, size)
 		}
 	}
 
-	steps := []string{"free space on that disk, or enlarge it. Writes resume automatically"}
-	if databaseBytes >= missingBytes/worthShrinking {
-		steps = append(steps, "to shrink a database, use TRUNCATE or DROP TABLE in: sudo shimctl database psql NAME")
-	}
-	return c.Do(steps...)
+	low.WorthShrinking = databaseBytes >= missingBytes/worthShrinking
+	return low
 }
 
 // measureOwn returns nil if it fails.
@@ -79,18 +68,15 @@ func (g *spaceGuard) measureOwn(ctx context.Context) *admin.OwnUsage {
 	return &own
 }
 
-// describeDisk says what uses a disk. The standby has the same databases, but its WAL is unknown.
-func (g *spaceGuard) describeDisk(name string, d disk.State, databaseBytes int64, own *admin.OwnUsage) string {
-	databases := fmt.Sprintf("on %s, applications' databases use %s, the datastore %s",
-		name, bytesize.Format(databaseBytes), bytesize.Format(own.DatastoreBytes))
-	rest := max(d.Total-d.Free-databaseBytes-own.DatastoreBytes, 0)
-	if name != g.self {
-		return fmt.Sprintf("%s, and WAL and other files %s", databases, bytesize.Format(rest))
+// diskUse returns what fills a disk. The standby has the same databases, but its WAL is unknown.
+func (g *spaceGuard) diskUse(name string, d disk.State, databaseBytes int64, own *admin.OwnUsage) observed.DiskUse {
+	use := observed.DiskUse{Server: name, DatabaseBytes: databaseBytes, DatastoreBytes: own.DatastoreBytes}
+	if name == g.self {
+		use.WALBytes = own.WALBytes
 	}
-
-	wal := bytesize.Format(own.WALBytes)
-	if own.RetainedBytes > slackBytes {
-		wal += fmt.Sprintf(" (%s for the standby or a PostgreSQL upgrade)", bytesize.Format(own.RetainedBytes))
+	if name == g.self && own.RetainedBytes > slackBytes {
+		use.RetainedBytes = own.RetainedBytes
 	}
-	return fmt.Sprintf("%s, WAL %s, and other files %s", databases, wal, bytesize.Format(max(rest-own.WALBytes, 0)))
+	use.OtherBytes = max(d.Total-d.Free-databaseBytes-own.DatastoreBytes-use.WALBytes, 0)
+	return use
 }

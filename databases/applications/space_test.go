@@ -10,9 +10,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kineshim/internal/bytesize"
 	"kineshim/internal/disk"
 	"kineshim/internal/fsutil"
 	"kineshim/internal/health"
+	"kineshim/internal/health/observed"
 	"kineshim/postgres/admin"
 	"kineshim/postgres/pgproxy"
 )
@@ -95,24 +97,28 @@ func TestSpaceGuard_ResumesWhenTheShortageEnds(t *testing.T) {
 func TestSpaceGuard_NamesWhatUsesTheSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newGuardRig(t)
-		says := func(want bool, texts ...string) {
+		expect := func(server string, worthShrinking bool) observed.DiskUse {
 			t.Helper()
-			got := fmt.Sprintf("%#v", *r.failing.Load())
-			for _, text := range texts {
-				if strings.Contains(got, text) != want {
-					t.Errorf("the condition has %q: %v; it is %s", text, !want, got)
-				}
+			got := r.failing.Load()
+			onlyServer := len(got.Disks) == 1 && got.Disks[0].Server == server &&
+				len(got.Shortages) == 1 && got.Shortages[0].Server == server
+			if !onlyServer || got.WorthShrinking != worthShrinking {
+				t.Fatalf("got %+v; want only %s, and WorthShrinking: %t", got, server, worthShrinking)
 			}
+			return got.Disks[0]
 		}
 
 		r.expect(true, time.Second, belowStop, betweenMarks)
-		says(true, "WAL 2.0 GiB (1.0 GiB for the standby", "other files 20.0 GiB")
-		says(false, "TRUNCATE", "node2")
+		got := expect("node1", false)
+		if got.WALBytes != 2<<30 || got.RetainedBytes != 1<<30 || bytesize.Format(got.OtherBytes) != "20.0 GiB" {
+			t.Errorf("got %+v; want 2 GiB of WAL, half of it retained, and 20 GiB of other files", got)
+		}
 
 		r.databaseMB = 10 << 10
 		r.expect(true, time.Second, aboveResume, belowStop)
-		says(true, "on node2, applications' databases use 10.0 GiB", "TRUNCATE")
-		says(false, "on node1")
+		if got := expect("node2", true); got.DatabaseBytes != 10<<30 || got.WALBytes != 0 {
+			t.Errorf("got %+v; want 10 GiB of databases, and unknown WAL", got)
+		}
 	})
 }
 
@@ -137,8 +143,8 @@ func TestSpaceGuard_RefusesActiveDatabasesWhileADirectoryGrows(t *testing.T) {
 		fill("")       // another program
 		fill("pg_wal") // Kubernetes
 		fill("pg_notify", "chat")
-		for _, text := range []string{fmt.Sprint(r.failing.Load().Details), fmt.Sprint(r.history)} {
-			if !strings.Contains(text, "database chat") || !strings.Contains(text, "pg_notify") {
+		for _, text := range []string{fmt.Sprint(r.failing.Load().Databases), fmt.Sprint(r.history)} {
+			if !strings.Contains(text, "chat") || !strings.Contains(text, "pg_notify") {
 				t.Errorf("%s lacks the database or the directory", text)
 			}
 		}

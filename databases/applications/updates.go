@@ -1,12 +1,12 @@
 package applications
 
 import (
-	"maps"
 	"slices"
 	"strings"
 
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/postgres"
 )
 
@@ -60,13 +60,8 @@ func (u *extensionUpdates) compare(other health.Condition) health.Condition {
 		return health.Unsure(healthcode.ExtensionOutdated, "", nil)
 	}
 
-	c := health.Fail(healthcode.ExtensionOutdated, "", nil).Say(
-		"An extension can be updated. Some applications don't start until it is.")
-	for _, database := range slices.Sorted(maps.Keys(shared)) {
-		entries := shared[database]
-		command := "sudo shimctl database create " + database + " --extension " + strings.Join(entries, ",")
-		c = c.Because("database " + database + ": both servers have " + strings.Join(entries, ", ")).
-			Do("after any pending restart, update it, which keeps the data: " + command)
+	if len(shared) == 0 {
+		return health.Pass(healthcode.ExtensionOutdated, "")
 	}
-	return c.PassIfEmpty()
+	return health.Fail(healthcode.ExtensionOutdated, "", observed.ExtensionUpdates{ByDatabase: shared})
 }

@@ -3,6 +3,7 @@ package sortorder
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -11,6 +12,7 @@ import (
 
 	"kineshim/internal/fsutil"
 	"kineshim/internal/health"
+	"kineshim/internal/health/observed"
 	"kineshim/postgres"
 	. "kineshim/postgres/pgfixture"
 	"kineshim/postgres/pgsession"
@@ -117,18 +119,16 @@ func (s *server) runOnce() {
 	s.stop()
 }
 
-func (s *server) awaitFailure(parts ...string) (c health.Condition) {
+// awaitFailure waits for a database in a stage, whose parameters have these parts.
+func (s *server) awaitFailure(stage observed.ReindexStage, parts ...string) {
 	s.T.Helper()
-	testenv.Until(s.T, fmt.Sprintf("a failure with %q", parts), func() bool {
-		c = s.Condition()
-		for _, part := range parts {
-			if !strings.Contains(fmt.Sprint(c.Details, c.Remedy), part) {
-				return false
-			}
-		}
-		return c.Fails()
+	testenv.Until(s.T, fmt.Sprintf("a failure in stage %d with %q", stage, parts), func() bool {
+		outdated, _ := s.Condition().Params.(observed.OutdatedIndexes)
+		return slices.ContainsFunc(outdated.Databases, func(d observed.Reindexing) bool {
+			isMissing := func(part string) bool { return !strings.Contains(fmt.Sprintf("%+v", d), part) }
+			return d.Stage == stage && !slices.ContainsFunc(parts, isMissing)
+		})
 	})
-	return c
 }
 
 func (s *server) awaitPass() {
@@ -166,8 +166,9 @@ func TestKeeper_RebuildsBeforeItAdmitsSessions(t *testing.T) {
 	s.start()
 	s.requireAdmits("shop", false)
 	s.requireAdmits("wiki", true)
-	if c := s.awaitFailure("sessions are refused", "index 2 of 2"); !c.Waiting || s.disconnects.Load() != 1 {
-		t.Errorf("the remedy is %q after %d disconnections; want to wait, after one", c.Remedy, s.disconnects.Load())
+	s.awaitFailure(observed.ReindexWhileRefusing, "index 2 of 2")
+	if got := s.disconnects.Load(); got != 1 {
+		t.Errorf("%d disconnections; want one", got)
 	}
 
 	// The indexes now have two orders, so they must not match the previous libraries either.
@@ -194,7 +195,7 @@ func TestKeeper_AfterAReleaseThatDoesNotRebuild(t *testing.T) {
 	for range 2 {
 		s.start()
 		s.requireAdmits("shop", true)
-		s.awaitFailure("queries may miss rows", "index ")
+		s.awaitFailure(observed.ReindexWhileServing, "index ")
 		s.awaitStamp()
 		s.stop()
 	}
@@ -224,9 +225,7 @@ func TestKeeper_DuplicateKeysAdmitSessionsWithAnAlarm(t *testing.T) {
 
 	for range 2 {
 		s.start()
-		if c := s.awaitFailure("names_pkey", "#a-table-has-duplicate-keys"); !c.NeedsAction() {
-			t.Errorf("the remedy is only %q", c.Remedy)
-		}
+		s.awaitFailure(observed.ReindexFailed, "names_pkey", "#a-table-has-duplicate-keys")
 		s.requireAdmits("shop", true)
 		s.stop()
 	}
@@ -249,7 +248,7 @@ func TestKeeper_FullDiskAdmitsSessionsWithAnAlarm(t *testing.T) {
 	s.Dir.Space = func(string) (fsutil.Usage, error) { return fsutil.Usage{Free: freeBytes.Load()}, nil }
 
 	s.start()
-	s.awaitFailure("free disk space")
+	s.awaitFailure(observed.ReindexFailed, "NoSpace:true")
 	s.requireAdmits("shop", true)
 
 	freeBytes.Store(1 << 30)
@@ -297,7 +296,7 @@ func TestKeeper_FailoverUsesTheStandbysSearch(t *testing.T) {
 	a.runOnce()
 	a.changeOrder()
 	searchAsStandby(func() {
-		b.awaitFailure("if node1 takes over")
+		b.awaitFailure(observed.ReindexAfterTakeover)
 		testenv.Until(t, "the search in wiki counts", func() bool { return wouldAdmit("wiki", 2) })
 	})
 	if wouldAdmit("shop", 2) {

@@ -1,10 +1,22 @@
 package words
 
-import "kineshim/internal/health/healthcode"
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
+)
 
 var backupWords = table{
-	entries:   backupEntries,
-	sentences: []sentence{},
+	entries: backupEntries,
+	sentences: []sentence{
+		on(backupFinding), on(backupFailure), on(backupLag), on(backupWithoutKey), on(overdueVerification),
+		on(pendingBackup), on(unusableDumps), on(blockingDumps), on(divergedBackup), on(unfinishedRecovery),
+	},
 }
 
 var backupEntries = entries{
@@ -54,4 +66,109 @@ var backupEntries = entries{
 		Meaning: "`kineshim init --from` has not restored everything yet.",
 		Remedy:  "The warning says what is left, and how to finish or skip it.",
 	},
+}
+
+var backupSummaries = map[health.Code]string{
+	healthcode.BackupBehind:        "The backup is behind.",
+	healthcode.BackupDamaged:       "The backup has failed its verification.",
+	healthcode.BackupUnverified:    "The backup has not been verified for over two days.",
+	healthcode.BackupConfigFailing: "The configuration is not being backed up.",
+	healthcode.BackupDumpFailing:   "An application database is not being backed up.",
+	healthcode.BackupDumpUnusable:  "The dump of an application database can't be fully restored.",
+	healthcode.BackupIncomplete:    "The backup is incomplete.",
+	healthcode.BackupOneServer:     "Only one server can make backups.",
+}
+
+// backupProblem has exactly one detail, because the backup's status and its metric count those as problems.
+func backupProblem(c health.Condition, detail string) health.Condition {
+	return c.Say("%s", backupSummaries[c.Code]).Because(detail).
+		Do("fix the cause, and then check the backup on either server: sudo shimctl backup verify")
+}
+
+// backupTime is in the form that shimctl backup list prints, and that --at takes.
+func backupTime(t time.Time) string {
+	return t.Add(time.Second - 1).Truncate(time.Second).Local().Format(time.DateTime + " -0700")
+}
+
+func backupFinding(c health.Condition, p observed.BackupFinding) health.Condition {
+	return backupProblem(c, p.Text)
+}
+
+// backupFailure must keep the first two prefixes while a server may run 0.7.0, which removes them.
+func backupFailure(c health.Condition, p observed.BackupFailure) health.Condition {
+	switch c.Code {
+	case healthcode.BackupConfigFailing:
+		return backupProblem(c, "the configuration is not being backed up: "+p.Err)
+	case healthcode.BackupDumpFailing:
+		return backupProblem(c, "an application database is not being backed up: "+p.Err)
+	}
+	return backupProblem(c, "only one server can make backups: "+p.Server+": "+p.Err)
+}
+
+func backupLag(c health.Condition, p observed.BackupLag) health.Condition {
+	why := cmp.Or(p.Err, "see the log of "+p.Server)
+	return backupProblem(c, "the backup lacks the changes since "+backupTime(p.Since)+": "+why)
+}
+
+func backupWithoutKey(c health.Condition, _ observed.BackupWithoutKey) health.Condition {
+	return backupProblem(c, "backups have a destination but no key, so none are made: run shimctl backup setup")
+}
+
+func overdueVerification(c health.Condition, p observed.OverdueVerification) health.Condition {
+	return backupProblem(c, "the backup has not been verified since "+backupTime(p.Since)+": run shimctl backup verify")
+}
+
+func pendingBackup(c health.Condition, p observed.PendingBackup) health.Condition {
+	switch {
+	case p.Unloaded != "":
+		return c.Say("The data isn't loaded on %s.", p.Unloaded)
+	case p.Err != "":
+		return c.Say("The backup is retrying after an error: %s", p.Err)
+	}
+	return c.Say("The backup has not got that far yet.")
+}
+
+func unusableDumps(c health.Condition, p observed.UnusableDumps) health.Condition {
+	var all []string
+	for _, d := range p.Dumps {
+		problem := cmp.Or(d.Problem, "its dump can't be fully restored: see shimctl backup verify")
+		all = append(all, "the database "+d.Database+": "+problem)
+	}
+	return backupProblem(c, strings.Join(all, "; "))
+}
+
+func blockingDumps(c health.Condition, p observed.BlockingDumps) health.Condition {
+	return c.Say(
+		"The dump of %s has yielded %d times in a row, so the next one keeps its locks: schema changes wait for it.",
+		strings.Join(p.Databases, ", "), p.Yields)
+}
+
+func divergedBackup(c health.Condition, p observed.DivergedBackup) health.Condition {
+	const restore = "stop k3s on both servers, and run on the primary: sudo shimctl backup restore --history "
+	return c.Say("The servers were rolled back, and lack writes that the backup has.").
+		Because(fmt.Sprintf("the servers were rolled back before %s. The writes that they lost are kept in the "+
+			"backup's history %s", backupTime(p.At), p.Lost)).
+		Do("to keep the present data, under revisions that no client has seen, "+restore+p.Present,
+			"or, to return to the data from before the rollback, "+restore+p.Lost)
+}
+
+func unfinishedRecovery(c health.Condition, p observed.UnfinishedRecovery) health.Condition {
+	const prefix = "recovery from the backup: "
+	c = c.Say("The recovery from the backup is incomplete.").Do("follow the warning about the recovery")
+
+	switch {
+	case p.AwaitsPromotion:
+		return c.Because(fmt.Sprintf(
+			prefix+"waiting until %s is the primary. If the other server is, run: shimctl promote %[1]s", c.Subject))
+	case len(p.Errors) > 0:
+		for _, text := range p.Errors {
+			c = c.Because(prefix + text)
+		}
+		return c
+	case p.Database != "":
+		return c.Because(prefix + "restoring the database " + p.Database)
+	case p.Settings != "":
+		return c.Because(prefix + "restoring the settings for " + p.Settings)
+	}
+	return c.Because(fmt.Sprintf(prefix+"restoring %d keys; don't start k3s yet", p.Keys))
 }

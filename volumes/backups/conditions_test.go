@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -14,6 +13,7 @@ import (
 
 	"kineshim/internal/fsutil"
 	"kineshim/internal/health"
+	"kineshim/internal/health/observed"
 	"kineshim/volumes"
 	"kineshim/volumes/guard"
 	"kineshim/volumes/restic"
@@ -35,14 +35,14 @@ func backedUpOnNode2(t *testing.T, names ...string) (Server, State) {
 	return s, st
 }
 
-// expectCondition wants a failure that has the text, or a pass if that is empty.
+// expectCondition wants a failure whose parameters have the text, or a pass if that is empty.
 func expectCondition(t *testing.T, c health.Condition, text string) {
 	t.Helper()
 	want := health.Failing
 	if text == "" {
 		want = health.OK
 	}
-	if c.Status != want || !strings.Contains(fmt.Sprint(c.Details, c.Remedy), text) {
+	if c.Status != want || !strings.Contains(fmt.Sprintf("%+v", c.Params), text) {
 		t.Fatalf("got %+v, want %s with %q", c, want, text)
 	}
 }
@@ -58,13 +58,13 @@ func TestReadiness_NamesVolumesThatCannotBeRestored(t *testing.T) {
 
 	st.Known["a"].Last.Bytes = usableBytes / 3 * 2
 	expectCondition(t, s.readiness(t.Context(), st, nil), "")
-	expectCondition(t, s.readiness(t.Context(), st, restic.ErrMissing), "Install restic on node1")
+	expectCondition(t, s.readiness(t.Context(), st, restic.ErrMissing), "Server:node1 NoRestic:{Claims:[shop/a shop/b]")
 
 	st.Known["b"].Last.Bytes = usableBytes / 4 * 3
-	expectCondition(t, s.readiness(t.Context(), st, nil), "shop/b, shop/a: ")
+	expectCondition(t, s.readiness(t.Context(), st, nil), "Full:[{Claims:[shop/b shop/a]")
 
 	s.Host.Allowed = s.Host.Allowed[:1]
-	expectCondition(t, s.readiness(t.Context(), st, nil), "on node1: "+filepath.Dir(st.Volumes[1].Path))
+	expectCondition(t, s.readiness(t.Context(), st, nil), filepath.Dir(st.Volumes[1].Path)+":[shop/b]")
 
 	st.Volumes[0].Server = "node1"
 	st.Volumes[1].Uncovered = "excluded"
@@ -84,13 +84,13 @@ func TestTargetDisk_CountsReserveHolesAndInodes(t *testing.T) {
 		"many files":         {backup: volumes.Backup{Files: 900}},
 	} {
 		d := targetDisk{Usage: usage, backups: []volumes.Backup{c.backup}}
-		if got := d.shortage(func() bool { return c.keepsHoles }); (got == "") != c.fits {
-			t.Errorf("%s: shortage() = %q, want it to fit: %t", name, got, c.fits)
+		if got, fits := d.shortage(func() bool { return c.keepsHoles }); fits != c.fits {
+			t.Errorf("%s: shortage() = %+v, want it to fit: %t", name, got, c.fits)
 		}
 	}
 }
 
-func TestSetAside_LastsUntilItsRemedyIsFollowed(t *testing.T) {
+func TestSetAside_LastsUntilItIsDeleted(t *testing.T) {
 	s, st := backedUpOnNode2(t, "it's $a *")
 	v := st.Volumes[0]
 	expectCondition(t, s.setAside(t.Context(), st), "")
@@ -100,20 +100,17 @@ func TestSetAside_LastsUntilItsRemedyIsFollowed(t *testing.T) {
 	check(t, os.MkdirAll(filepath.Join(s.Host.Allowed[0], ".kineshim-restore-"+v.UID), 0o700))
 	expectCondition(t, s.setAside(t.Context(), st), "")
 	check(t, lock.Close())
-	expectCondition(t, s.setAside(t.Context(), st), "download of "+v.Ref())
+	expectCondition(t, s.setAside(t.Context(), st), v.Ref()+" Download:true")
 
 	check(t, os.MkdirAll(v.Path+"/old", 0o700))
 	check(t, guard.SetAside(s.Host, v.Path, io.Discard))
 	check(t, os.MkdirAll(v.Path+"/new", 0o700))
-	expectCondition(t, s.setAside(t.Context(), st), "replaced files of "+v.Ref())
+	expectCondition(t, s.setAside(t.Context(), st), v.Ref()+" Download:false Moved:false")
 
 	c := s.setAside(t.Context(), State{})
-	expectCondition(t, c, "replaced files of a deleted claim")
-	for _, remedy := range (health.Report{c}).Sanitized()[0].Remedy {
-		_, command, _ := strings.Cut(remedy, "on node1: sudo ")
-		shell := exec.CommandContext(t.Context(), "sh", "-c", command)
-		shell.Dir = t.TempDir()
-		check(t, shell.Run())
+	expectCondition(t, c, "Claim: Download:false Moved:false")
+	for _, l := range c.Params.(observed.SetAside).Directories {
+		check(t, os.RemoveAll(l.Path))
 	}
 	expectCondition(t, s.setAside(t.Context(), st), "")
 
@@ -124,14 +121,6 @@ func TestSetAside_LastsUntilItsRemedyIsFollowed(t *testing.T) {
 	expectCondition(t, s.setAside(t.Context(), st), "")
 }
 
-func TestLeftover_HasNoCommandThatReportWouldAlter(t *testing.T) {
-	for _, path := range []string{"/a\nb", "/a\xffb", strings.Repeat("/a", 500)} {
-		if got := (guard.Leftover{Path: path}).Remedy(); strings.Contains(got, "sudo") {
-			t.Errorf("Remedy() = %q, want no command", got)
-		}
-	}
-}
-
 func TestBackupAge_FollowsInterval(t *testing.T) {
 	_, st := backedUpOnNode2(t, "data")
 	st.Volumes[0].PVC.Annotations = map[string]string{volumes.IntervalAnnotation: "24h"}
@@ -139,26 +128,24 @@ func TestBackupAge_FollowsInterval(t *testing.T) {
 	st.Now = st.Now.Add(25 * time.Hour)
 	expectCondition(t, st.backupAge(nil), "")
 	st.Now = st.Now.Add(time.Hour)
-	expectCondition(t, st.backupAge(nil), "was last backed up")
+	expectCondition(t, st.backupAge(nil), "Old:[{Claim:shop/data Server:node2 At:2")
 
 	st.Known = nil
 	st.EnabledAt = st.Now.Add(-4 * time.Hour)
-	expectCondition(t, st.backupAge(nil), "has no backup yet")
+	expectCondition(t, st.backupAge(nil), "Old:[{Claim:shop/data Server:node2 At:0001")
 }
 
 func TestBackupAge_AdvisesRepeatingInterruptedCommand(t *testing.T) {
 	_, st := backedUpOnNode2(t, "data")
 	st.Volumes[0].PV = nil
 	st.Volumes[0].Uncovered = "not bound"
-	expectCondition(t, st.backupAge(nil), "Recreate the PersistentVolume")
+	expectCondition(t, st.backupAge(nil), "Unbound:[{Claim:shop/data Operation: ")
 
 	for want, j := range map[string]volumes.Journal{
-		"":                           {Operation: volumes.Move, Began: st.Now.Add(-30 * time.Second)},
-		"move shop/data on node1":    {Operation: volumes.Move, Began: st.Now.Add(-time.Hour)},
-		"release shop/data on node1": {Operation: volumes.Release, Began: st.Now.Add(time.Hour)},
-		"restore shop/data on node1": {}, // from an older release
-
-		"If node1 is down, run it on the other server": {Operation: volumes.Move},
+		"":                               {Operation: volumes.Move, Began: st.Now.Add(-30 * time.Second)},
+		"Operation:move Server:node1":    {Operation: volumes.Move, Began: st.Now.Add(-time.Hour)},
+		"Operation:release Server:node1": {Operation: volumes.Release, Began: st.Now.Add(time.Hour)},
+		"Operation:restore Server:node1": {}, // from an older release
 	} {
 		j.Target.Server = "node1"
 		expectCondition(t, st.backupAge(map[string]volumes.Journal{"data": j}), want)

@@ -3,17 +3,15 @@ package backups
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 
-	"kineshim/internal/bytesize"
 	"kineshim/internal/fsutil"
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/volumes"
 	"kineshim/volumes/kept"
 	"kineshim/volumes/restic"
@@ -23,7 +21,7 @@ import (
 // resticErr is from restic.Installed.
 func (s Server) readiness(ctx context.Context, st State, resticErr error) health.Condition {
 	here := s.Host.Server
-	c := health.Fail(healthcode.VolumeRestoreUnready, "", nil).Say("%s couldn't restore all of the other server's volumes.", here)
+	found := observed.RestoreObstacles{Server: here, NotAllowed: map[string][]string{}, AllowedFile: volumes.AllowedFile}
 
 	var all []volumes.Backup
 	byStorage := map[string][]volumes.Backup{}
@@ -44,42 +42,41 @@ func (s Server) readiness(ctx context.Context, st State, resticErr error) health
 	}
 
 	if resticErr != nil && len(all) > 0 {
-		c = c.Because(nameClaims(all) + ": " + shorten(resticErr)).Do("Install restic on " + here)
+		found.NoRestic = observed.ClaimsError{Claims: nameClaims(all), Err: shorten(resticErr)}
 	}
 
 	disks, unreadable := groupByDisk(byStorage)
-	if len(unreadable) > 0 {
-		c = c.Because(unreadable...).Do("Check that disk on " + here + " with dmesg and findmnt")
-	}
+	found.Unreadable = unreadable
 	keepsHoles := sync.OnceValue(func() bool { return restic.KeepsHoles(ctx) })
 	for _, d := range disks {
 		d.Disk = kept.In(s.Host.StateDir).AfterClear(d.Disk)
-		if why := d.shortage(keepsHoles); why != "" {
-			c = c.Because(nameClaims(d.backups) + ": " + why).
-				Do(fmt.Sprintf("Free or add space for %q on %s. Until then, only the applications that fit can be restored",
-					d.storage, here))
+		if full, fits := d.shortage(keepsHoles); !fits {
+			found.Full = append(found.Full, full)
 		}
 	}
 
-	for _, parent := range slices.Sorted(maps.Keys(notAllowed)) {
-		c = c.Because(fmt.Sprintf("%s: %q isn't a storage directory on %s", nameClaims(notAllowed[parent]), parent, here)).
-			Do(fmt.Sprintf("Add this line to %s on %s: %s", volumes.AllowedFile, here, parent))
-		for _, warning := range s.Host.Warnings {
-			c = c.Because(warning.Error())
-		}
+	for parent, backups := range notAllowed {
+		found.NotAllowed[parent] = nameClaims(backups)
 	}
-	return c.PassIfEmpty()
+	for _, warning := range s.Host.Warnings {
+		found.Warnings = append(found.Warnings, warning.Error())
+	}
+
+	if len(found.NoRestic.Claims)+len(found.Unreadable)+len(found.Full)+len(found.NotAllowed) == 0 {
+		return health.Pass(healthcode.VolumeRestoreUnready, "")
+	}
+	return health.Fail(healthcode.VolumeRestoreUnready, "", found)
 }
 
 // nameClaims names the claims of some backups, the largest first.
-func nameClaims(all []volumes.Backup) string {
+func nameClaims(all []volumes.Backup) []string {
 	largestFirst := func(a, b volumes.Backup) int { return cmp.Compare(b.Bytes, a.Bytes) }
 
 	var refs []string
 	for _, b := range slices.SortedStableFunc(slices.Values(all), largestFirst) {
 		refs = append(refs, b.Ref())
 	}
-	return strings.Join(abridge(refs), ", ")
+	return refs
 }
 
 // targetDisk is a file system, with the backups that would be restored onto it.
@@ -90,12 +87,13 @@ type targetDisk struct {
 	backups []volumes.Backup
 }
 
-// groupByDisk also returns a line for each storage directory that it can't examine.
-func groupByDisk(byStorage map[string][]volumes.Backup) (disks []targetDisk, unreadable []string) {
+// groupByDisk also returns an error for each storage directory that it can't examine.
+func groupByDisk(byStorage map[string][]volumes.Backup) (disks []targetDisk, unreadable []observed.ClaimsError) {
 	for _, storage := range slices.Sorted(maps.Keys(byStorage)) {
 		d, err := fsutil.Within(fsutil.ExternalTimeout, "statfs", storage, volumes.DiskOf)
 		if err != nil {
-			unreadable = append(unreadable, nameClaims(byStorage[storage])+": "+shorten(err))
+			unreadable = append(unreadable,
+				observed.ClaimsError{Claims: nameClaims(byStorage[storage]), Err: shorten(err)})
 			continue
 		}
 
@@ -109,9 +107,9 @@ func groupByDisk(byStorage map[string][]volumes.Backup) (disks []targetDisk, unr
 	return disks, unreadable
 }
 
-// shortage returns "" if the backups fit. It calls keepsHoles, which runs restic, only if they
+// shortage compares the backups with the disk. It calls keepsHoles, which runs restic, only if they
 // don't fit at their full size.
-func (d targetDisk) shortage(keepsHoles func() bool) string {
+func (d targetDisk) shortage(keepsHoles func() bool) (_ observed.FullStorage, fits bool) {
 	var needBytes, holeBytes, files int64
 	for _, b := range d.backups {
 		needBytes += b.Bytes
@@ -123,21 +121,18 @@ func (d targetDisk) shortage(keepsHoles func() bool) string {
 
 	reserveBytes := volumes.ReserveBytes(d.Total)
 	usableBytes := d.Free - reserveBytes
-	hint := ""
-	if needBytes > usableBytes && holeBytes > 0 {
-		if keepsHoles() {
-			needBytes -= holeBytes
-		} else {
-			hint = "; restic 0.17 or newer would save " + bytesize.Format(holeBytes) + " in sparse files"
-		}
+	if needBytes > usableBytes && holeBytes > 0 && keepsHoles() {
+		needBytes -= holeBytes
+		holeBytes = 0
 	}
 
-	switch {
-	case needBytes > usableBytes:
-		return fmt.Sprintf("%q needs %s and a reserve of %s, but has %s free%s",
-			d.storage, bytesize.Format(needBytes), bytesize.Format(reserveBytes), bytesize.Format(d.Free), hint)
-	case !d.HasInodesFor(files):
-		return fmt.Sprintf("%q has too few free inodes for %d files", d.storage, files)
+	full := observed.FullStorage{
+		Claims: nameClaims(d.backups), Path: d.storage,
+		NeedBytes: needBytes, ReserveBytes: reserveBytes, FreeBytes: d.Free, HoleBytes: holeBytes,
 	}
-	return ""
+	if needBytes > usableBytes {
+		return full, false
+	}
+	full.Files = files
+	return full, d.HasInodesFor(files)
 }

@@ -50,8 +50,8 @@ func TestServer_DueAndOld(t *testing.T) {
 		if c.moved {
 			st.Destination.To = "/mnt/new"
 		}
-		if due, old := s.isDue(st, v), st.whyOld(v); due != c.due || (old != "") != c.old {
-			t.Errorf("%s: due: %t, old: %q", name, due, old)
+		if due, old := s.isDue(st, v), !st.isFresh(v); due != c.due || old != c.old {
+			t.Errorf("%s: due: %t, old: %t", name, due, old)
 		}
 	}
 }

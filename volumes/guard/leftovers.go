@@ -11,12 +11,11 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"unicode"
 
 	"golang.org/x/sys/unix"
 
 	"kineshim/internal/fsutil"
-	"kineshim/internal/process/service"
+	"kineshim/internal/health/observed"
 	"kineshim/volumes"
 )
 
@@ -30,13 +29,8 @@ const (
 	Download Kind = "download"
 )
 
-const (
-	// DownloadPrefix is followed by a claim's UID.
-	DownloadPrefix = ".kineshim-restore-"
-	// maxCommandBytes keeps a command within a line of the health report. A truncated path would
-	// name another directory.
-	maxCommandBytes = 700
-)
+// DownloadPrefix is followed by a claim's UID.
+const DownloadPrefix = ".kineshim-restore-"
 
 var asideName = regexp.MustCompile(`\.replaced-\d{8}T\d{6}\.\d{6}Z$`)
 
@@ -51,38 +45,9 @@ type Leftover struct {
 	Moved bool `json:"moved,omitempty"`
 }
 
-// Describe says what the directory has.
-func (l Leftover) Describe() string {
-	claim := l.Claim
-	if claim == "" {
-		claim = "a deleted claim"
-	}
-
-	if l.Kind == Download {
-		return "an unfinished download of " + claim
-	}
-	if l.Moved {
-		return "the old copy of " + claim + " from a move"
-	}
-	return "replaced files of " + claim
-}
-
-// Remedy says when and how to delete the directory.
-func (l Leftover) Remedy() string {
-	first := "The replaced files may be the only copy of newer changes. Copy what you need, and then"
-	if l.Kind == Download {
-		first = "Repeat the restore or move. If you no longer need its download,"
-	}
-	if l.Moved {
-		first = "The move has lost nothing. Once the application works and is backed up,"
-	}
-
-	command := "sudo rm -rf --one-file-system " + service.ShellQuote(l.Path)
-	unprintable := func(r rune) bool { return !unicode.IsGraphic(r) || r == unicode.ReplacementChar }
-	if len(command) > maxCommandBytes || strings.ContainsFunc(command, unprintable) {
-		return fmt.Sprintf("%s delete this directory on %s: %q", first, l.Server, l.Path)
-	}
-	return fmt.Sprintf("%s run on %s: %s", first, l.Server, command)
+// Observed converts the leftover for status/words.
+func (l Leftover) Observed() observed.Leftover {
+	return observed.Leftover{Path: l.Path, Claim: l.Claim, Download: l.Kind == Download, Moved: l.Moved}
 }
 
 // Leftovers lists this server's leftovers. It reads only the directories that contain volumes, or

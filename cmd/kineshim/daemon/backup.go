@@ -11,6 +11,7 @@ import (
 	"kineshim/internal/config"
 	"kineshim/internal/damage"
 	pb "kineshim/proto"
+	"kineshim/status/words"
 )
 
 // createBackup creates the manager of backups, which the servers and the monitor need.
@@ -26,8 +27,8 @@ func (n *node) createBackup(context.Context) (stop func() error, err error) {
 		Node: n.cfg.Name, Other: n.cfg.Other(), Cluster: n.id.ClusterID, DataDir: n.cfg.DataDir, Log: n.log,
 		Settings: n.config.Current, Data: n.backupData, Primary: n.agent.Gate.Admits,
 		Leases: etcdserverpb.NewLeaseClient(own), Peer: pb.NewBackupPeerClient(n.peer), Describe: collector.Describe,
-		Databases: n.databases(),
-		Damage:    func() damage.Verdict { return n.agent.State().Postgres.Data.Damage },
+		Databases: n.databases(), Say: words.Say,
+		Damage: func() damage.Verdict { return n.agent.State().Postgres.Data.Damage },
 		LastForced: func() uint64 {
 			rec, _ := n.raft.Record()
 			return rec.LastLossyEpoch()

@@ -13,6 +13,7 @@ import (
 	"kineshim/internal/timers"
 	"kineshim/restarts"
 	"kineshim/restarts/machine"
+	"kineshim/status/words"
 )
 
 // follow shows the progress of a request until it ends. Without an ID, it takes the latest one.
@@ -37,7 +38,8 @@ func (s *server) follow(ctx context.Context, id string) error {
 		s.printChanges(shown, q)
 		shown, lastRead = q, time.Now()
 
-		switch c := q.Condition(); {
+		c := words.SayOne(q.Condition())
+		switch {
 		case q.Succeeded():
 			fmt.Fprintln(s.app.Stdout, c.Summary)
 			return nil

@@ -16,6 +16,7 @@ import (
 	"kineshim/internal/bytesize"
 	"kineshim/internal/health/healthcode"
 	"kineshim/proto"
+	"kineshim/status/words"
 	"kineshim/volumes/guard"
 	"kineshim/volumes/local"
 )
@@ -89,7 +90,8 @@ func writeJSON(out io.Writer, value any) error {
 // writeLeftovers lists this server's leftovers, and says whether the other server has reported any.
 func (s *session) writeLeftovers(leftovers []guard.Leftover) {
 	for _, l := range leftovers {
-		fmt.Fprintf(s.Stdout, "\nSet aside: %s, in %q\n  %s\n", l.Describe(), l.Path, l.Remedy())
+		content, remedy := words.Leftover(l.Server, l.Observed())
+		fmt.Fprintf(s.Stdout, "\nSet aside: %s, in %q\n  %s\n", content, l.Path, remedy)
 	}
 
 	for _, c := range proto.ReportOf(s.Daemon.Status.GetConditions()) {
