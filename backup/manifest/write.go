@@ -84,7 +84,7 @@ func (o *output) add(e entry) error {
 		}
 		switch e.ref.builtin() {
 		case "persistentvolumeclaims":
-			note("a claim comes back without its files, which aren't in the backup. If its volume was retained, " +
+			note("a claim comes back empty. If its volume was retained, " +
 				"set spec.volumeName, and remove the UID from the volume's claimRef")
 		case "jobs":
 			note("a Job runs again when it is applied")
