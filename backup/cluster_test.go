@@ -28,6 +28,7 @@ import (
 	"kineshim/internal/config"
 	"kineshim/internal/damage"
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/health/observed"
 	"kineshim/internal/timers"
 	"kineshim/kineshim/snapshot"
@@ -182,13 +183,13 @@ func (c *cluster) counts() map[string]int {
 	return got
 }
 
-// sayParams stands in for status/words. A detail has the code and the parameters.
+// sayParams stands in for status/words. A problem has one detail, with the code and the parameters.
 func sayParams(r health.Report) health.Report {
 	r = slices.Clone(r)
 	for i, c := range r {
 		if found, ok := c.Params.(observed.BackupFinding); ok {
 			r[i].Details = []string{found.Text}
-		} else if c.Params != nil {
+		} else if c.Params != nil && c.Fails() && c.Code != healthcode.BackupDumpBlocking {
 			r[i].Details = []string{fmt.Sprintf("%s %+v", c.Code, c.Params)}
 		}
 		r[i].Params = nil

@@ -206,7 +206,7 @@ func TestManager_DestinationFailsForOneNode(t *testing.T) {
 		c.works(1)
 		c.hold(minOverdue - time.Minute)
 		c.wait(2 * time.Minute)
-		c.hold(time.Minute, "only one server can make backups: b")
+		c.hold(time.Minute, "backup_one_server {Server:b")
 		c.wait(time.Hour)
 		c.works(1)
 		if calls := c.counts(); calls["list"] > 20 || calls["snapshot"] > 0 {
