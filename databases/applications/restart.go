@@ -69,5 +69,5 @@ func (p *Packages) RestartCondition() health.Condition {
 		return health.Pass(healthcode.RestartNeeded, p.Node)
 	}
 	return health.Unsure(healthcode.RestartNeeded, p.Node,
-		observed.FailedSearch{Err: "search for replaced files: " + replaced.err.Error()})
+		observed.CheckError{Err: "search for replaced files: " + replaced.err.Error()})
 }

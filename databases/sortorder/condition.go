@@ -30,7 +30,7 @@ func (k *Keeper) Condition() health.Condition {
 			outdated = append(outdated, d.state(name))
 		case d.searchErr != nil:
 			why := fmt.Sprintf("search for outdated indexes in database %s: %v", name, d.searchErr)
-			otherwise = health.Unsure(healthcode.CollationChanged, node, observed.FailedSearch{Err: why})
+			otherwise = health.Unsure(healthcode.CollationChanged, node, observed.CheckError{Err: why})
 		}
 	}
 

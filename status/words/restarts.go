@@ -13,7 +13,7 @@ import (
 var restartsWords = table{
 	entries: restartsEntries,
 	sentences: []sentence{
-		on(postgresRestart), on(postgresUninstalled), on(failedSearch), on(rollingRestart), on(stoppedRestart),
+		on(postgresRestart), on(postgresUninstalled), on(rollingRestart), on(stoppedRestart),
 		on(invalidRestart), on(invalidWindow), on(updateWindow), on(missedWindow),
 	},
 }
@@ -58,10 +58,6 @@ func postgresUninstalled(c health.Condition, p observed.PostgresUninstalled) hea
 	}
 	return c.Because(c.Subject + ": " + p.Program + " is missing").
 		Do("on " + c.Subject + ", install that version of PostgreSQL again before any restart")
-}
-
-func failedSearch(c health.Condition, p observed.FailedSearch) health.Condition {
-	return c.Say("The check has failed: %s", p.Err)
 }
 
 const cancelRestart = "sudo shimctl maintenance restart --cancel"

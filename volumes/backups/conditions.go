@@ -77,7 +77,7 @@ func (s Server) setAside(ctx context.Context, st State) health.Condition {
 	const code = healthcode.VolumeSetAside
 	leftovers, err := guard.Leftovers(ctx, s.Host, st.Volumes, st.Known)
 	if err != nil && len(leftovers) == 0 {
-		return health.Unsure(code, "", observed.FailedSearch{Err: "list the storage directories: " + shorten(err)})
+		return health.Unsure(code, "", observed.CheckError{Err: "list the storage directories: " + shorten(err)})
 	}
 	if len(leftovers) == 0 {
 		return health.Pass(code, "")
@@ -99,7 +99,7 @@ func (s Server) backupAge(ctx context.Context, st State) health.Condition {
 	journals, err := volumes.LoadJournals(ctx, s.KV)
 	if err != nil {
 		return health.Unsure(healthcode.VolumeBackupOld, "",
-			observed.FailedSearch{Err: "list unfinished moves and restores: " + shorten(err)})
+			observed.CheckError{Err: "list unfinished moves and restores: " + shorten(err)})
 	}
 	return st.backupAge(journals)
 }

@@ -12,9 +12,6 @@ type PostgresRestart struct {
 // PostgresUninstalled is a running PostgreSQL whose Program no longer exists.
 type PostgresUninstalled struct{ Program string }
 
-// FailedSearch is a check that has no result, because it couldn't list what it judges.
-type FailedSearch struct{ Err string }
-
 // RollingRestart is the latest request, unless it has stopped at a problem.
 type RollingRestart struct {
 	Asked time.Time
