@@ -91,7 +91,7 @@ func offenders(c health.Condition, p observed.Offenders) health.Condition {
 		}
 		c = c.Because(detail).Do(offenseRemedies[o.Filled])
 	}
-	return c.Say("%s", strings.Join(summaries, " "))
+	return c.Say("%s", cmp.Or(strings.Join(summaries, " "), "A database "+consequence+"."))
 }
 
 func bulkWrite(c health.Condition, p observed.BulkWrite) health.Condition {
