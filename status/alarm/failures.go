@@ -29,16 +29,12 @@ type Failure struct {
 
 // Delivery returns the condition of a member's channels, from their failures.
 func Delivery(m record.Member, failures []Failure) health.Condition {
-	if len(failures) == 0 {
-		return health.Pass(healthcode.AlarmsFailing, m.Name)
-	}
-
 	found := observed.FailingChannels{OnWitness: m.Role == record.Witness}
 	for _, f := range failures {
 		found.Channels = append(found.Channels,
 			observed.FailingChannel{Key: f.Channel, Target: f.Target, Err: f.Error, Since: f.Since})
 	}
-	return health.Fail(healthcode.AlarmsFailing, m.Name, found)
+	return health.FailIf(len(failures) > 0, healthcode.AlarmsFailing, m.Name, found)
 }
 
 // deliveries is the record of one channel.

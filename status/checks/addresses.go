@@ -64,8 +64,5 @@ func (v view) addressesHeld(n *pb.NodeStatus) health.Condition {
 		}
 	}
 
-	if len(missing.NotTaken)+len(missing.NotListed) == 0 {
-		return health.Pass(healthcode.AddressNotHeld, name)
-	}
-	return health.Fail(healthcode.AddressNotHeld, name, missing)
+	return health.FailIf(len(missing.NotTaken)+len(missing.NotListed) > 0, healthcode.AddressNotHeld, name, missing)
 }

@@ -1,57 +1,54 @@
 package checks
 
 import (
-	"cmp"
-	"fmt"
 	"slices"
-	"strings"
 
 	"kineshim/internal/damage"
 	"kineshim/internal/damage/damagepb"
 	"kineshim/internal/damage/scope"
-	"kineshim/internal/process/service"
+	"kineshim/internal/health/observed"
 	pb "kineshim/proto"
-	"kineshim/status/words"
 )
 
-// damageRemedies returns the ways to get good data again. Those that lose writes come last. An alarm
-// holds three of them.
-func (v view) damageRemedies(primary, standby *pb.NodeStatus) []string {
+// repair returns the way to get good data again.
+func (v view) repair() observed.Repair {
+	primary, standby := v.servers()
+	if primary == nil {
+		return observed.Repair{}
+	}
+
+	var r observed.Repair
 	worst := damageOf(primary)
 	switch {
 	case worst == scope.None && damageOf(standby) == scope.None:
-		return nil
+		r.Plan = observed.NoRepairPlan
 	case !primary.GetReachable():
-		return v.onlyCopyDamaged(primary, standby)
+		r = v.onlyCopyDamaged(standby)
 	case worst <= scope.Applications && damageOf(standby) > worst:
-		return standbyRepair(primary, standby)
+		r = standbyRepair(primary, standby)
 	case relieves(standby, primary):
-		return []string{v.handOver(primary, standby)}
+		r.Plan = v.handover(primary, standby)
+	default:
+		r = v.withoutIntactCopy(primary, standby)
 	}
-	steps := losslessSteps(primary, standby)
-	switch worst {
-	case scope.Templates:
-		return append(steps, fmt.Sprintf("only a template database is damaged on %s: create it again "+
-			"(docs/recover/emergency.md#a-template-is-damaged)", primary.GetName()))
-	case scope.Applications:
-		return append(steps, applicationRepair(primary, standby)...)
-	}
-	return append(steps, v.choicesWithoutGoodCopy(primary, standby)...)
+
+	r.Primary, r.Standby = primary.GetName(), standby.GetName()
+	r.SlowCheck = firstChecking(standby, primary)
+	return r
 }
 
 // onlyCopyDamaged is for a damaged standby whose primary is unreachable.
-func (v view) onlyCopyDamaged(primary, standby *pb.NodeStatus) []string {
-	p, s := primary.GetName(), standby.GetName()
-	steps := []string{fmt.Sprintf("bring %s back, because the copy on %s is damaged", p, s)}
+func (v view) onlyCopyDamaged(standby *pb.NodeStatus) observed.Repair {
+	r := observed.Repair{Plan: observed.ReturnIntactPrimary}
 	if canBeWithdrawn(standby) {
-		steps = append(steps, checkAgain(s))
+		r.Retest = observed.RepeatCheck
 	}
 
 	canBePromoted := damageOf(standby) <= scope.Applications
-	if canBePromoted || v.GetOtherMayServe() {
-		return steps
+	if !canBePromoted && !v.GetOtherMayServe() {
+		r.LastResort = v.lastResort()
 	}
-	return append(steps, words.LastResort(v.lastResort()))
+	return r
 }
 
 // hasOnlyCorruptWAL reports whether a forced promotion makes the standby serve. A node that has lost
@@ -63,59 +60,35 @@ func hasOnlyCorruptWAL(standby *pb.NodeStatus) bool {
 }
 
 // standbyRepair is for a standby that the primary's copy can replace.
-func standbyRepair(primary, standby *pb.NodeStatus) []string {
-	p, s := primary.GetName(), standby.GetName()
+func standbyRepair(primary, standby *pb.NodeStatus) observed.Repair {
 	source, target := primary.GetState().GetIntegrity(), standby.GetState().GetIntegrity()
 	switch {
 	case target.GetRepairObstacle() == pb.RepairGaveUp:
-		return afterDamagedClones(primary, standby)
+		return observed.Repair{
+			Plan: observed.ClonesWereDamaged, Rebuild: rebuildOf(standby), Databases: damagedDatabases(standby),
+		}
 	case target.GetRepairObstacle() == pb.RepairNoSpace:
-		return []string{fmt.Sprintf("free some space on %s, and its damaged data is replaced automatically (%s)",
-			s, target.GetRepairError())}
+		return observed.Repair{Plan: observed.CloneLacksSpace, Err: target.GetRepairError()}
 	case target.GetRepairObstacle() == pb.RepairCloneFailed:
-		return afterFailure(s+" could not copy the data from "+p, target)
+		return observed.Repair{Plan: observed.CloneFailed, Err: target.GetRepairError()}
 	case source.GetRepairObstacle() == pb.RepairReindexFailed:
-		return afterFailure(p+" must first rebuild the indexes of what is damaged on "+s, source)
+		return observed.Repair{Plan: observed.SourceReindexFailed, Err: source.GetRepairError()}
 	case source.GetRepairObstacle() == pb.RepairUnverified:
-		return afterFailure(p+" must pass a scrub before its data replaces the copy on "+s, source)
+		return observed.Repair{Plan: observed.SourceUnverified, Err: source.GetRepairError()}
 	case rejoinFailure(standby) != "":
-		return []string{words.FixRejoin(s, rejoinFailure(standby))}
+		return observed.Repair{Plan: observed.CloneRejoinFailed, Err: rejoinFailure(standby)}
 	}
-	return []string{fmt.Sprintf("wait: the damaged data on %s is replaced automatically by a copy from %s", s, p)}
+	return observed.Repair{Plan: observed.AwaitClone}
 }
 
-// slowCheckAdvice names the first of the nodes whose check delays a repair; "" if none does.
-func slowCheckAdvice(nodes ...*pb.NodeStatus) string {
+// firstChecking returns the first of the nodes whose check delays a repair; "" if none does.
+func firstChecking(nodes ...*pb.NodeStatus) string {
 	for _, n := range nodes {
 		if n.GetReachable() && n.GetState().GetIntegrity().GetRepairObstacle() == pb.RepairChecking {
-			return fmt.Sprintf("the repair still waits for a check of the data on %s: sudo shimctl verify shows its "+
-				"progress or its error. If it makes no progress, the disk there is hung (dmesg)", n.GetName())
+			return n.GetName()
 		}
 	}
 	return ""
-}
-
-func afterFailure(what string, i *pb.Integrity) []string {
-	return []string{fmt.Sprintf("%s: %s. Fix that, and run sudo shimctl verify to retry at once",
-		what, i.GetRepairError())}
-}
-
-func afterDamagedClones(primary, standby *pb.NodeStatus) []string {
-	p, s := primary.GetName(), standby.GetName()
-	otherwise := "use the backup. " + newCluster
-	switch {
-	case damageOf(standby) == scope.Templates:
-		otherwise = "create the template again (docs/recover/emergency.md#a-template-is-damaged)"
-	case damageOf(standby) == scope.Applications:
-		otherwise = restoreDatabases(standby)
-	case isConfinedToTable(standby):
-		otherwise = restoreKeys(p)
-	}
-	return []string{
-		fmt.Sprintf("two new copies on %s were damaged too, so cloning has stopped. Fix or replace its disk, and run "+
-			"sudo shimctl verify, which allows another attempt", s),
-		fmt.Sprintf("if that disk is fine, the cause is on %s: %s", p, otherwise),
-	}
 }
 
 // relieves reports whether the standby is going to take over from a damaged primary. One that
@@ -127,103 +100,85 @@ func relieves(standby, primary *pb.NodeStatus) bool {
 		(standby.GetInSync() || s.GetStreaming() && primary.GetState().GetGateOpen())
 }
 
-// handOver says what that takeover waits for.
-func (v view) handOver(primary, standby *pb.NodeStatus) string {
-	p, s := primary.GetName(), standby.GetName()
+// handover returns what that takeover waits for.
+func (v view) handover(primary, standby *pb.NodeStatus) observed.RepairPlan {
 	witness := v.Member(v.WitnessName())
 	switch {
 	case witness != nil && !witness.GetReachable() && !standby.GetInSync():
-		return fmt.Sprintf("bring the witness back: %s has a better copy, but can't take over without it. "+
-			"Don't restart %s meanwhile: it may not serve again", s, p)
+		return observed.HandoverNeedsWitness
 	case primary.GetState().GetIntegrity().GetRepairObstacle() == pb.RepairHandoverLimit:
-		return fmt.Sprintf("run sudo shimctl promote %s, which has a better copy. %s hands over automatically "+
-			"only once a day for damage in applications' databases", s, p)
+		return observed.HandoverAtLimit
 	case v.GetPaused():
-		return fmt.Sprintf("%s has a better copy than %s, and takes over after shimctl resume", s, p)
+		return observed.HandoverPaused
 	}
-	return fmt.Sprintf("wait: %s has a better copy, and takes over automatically to replace the one on %s", s, p)
+	return observed.AwaitHandover
 }
 
-// losslessSteps returns at most one step, for a damaged primary that no standby relieves.
-func losslessSteps(primary, standby *pb.NodeStatus) []string {
-	var parts []string
-	if !standby.GetReachable() {
-		parts = append(parts, fmt.Sprintf("bring %s back: its copy may be intact", standby.GetName()))
+// withoutIntactCopy is for a damaged primary that no standby relieves.
+func (v view) withoutIntactCopy(primary, standby *pb.NodeStatus) observed.Repair {
+	own, other := damagepb.Verdict(primary.GetState()), damagepb.Verdict(standby.GetState())
+	r := observed.Repair{
+		Plan: observed.NoIntactCopy, Retest: retestOf(primary), StandbyCopy: copyOf(standby),
+		Rebuild: rebuildOf(primary), Databases: damagedDatabases(primary),
+		StandbyMayHaveTables: standby.GetReachable() && other.MayOutdo(own),
+		LastResort:           v.forceInstead(primary.GetName(), standby.GetName()),
 	}
-	olderRelease := len(primary.GetState().GetIntegrity().GetFindings()) == 0
-	if canBeWithdrawn(primary) {
-		parts = append(parts, checkAgain(primary.GetName()))
-	} else if !olderRelease && damageOf(primary) != scope.Keys {
-		parts = append(parts, fmt.Sprintf("no check can repeat this finding, so once its cause is gone, let a new "+
-			"scrub replace it: on %s, sudo shimctl serve --accept-loss", primary.GetName()))
-	}
-	if len(parts) == 0 {
-		return nil
-	}
-	return []string{strings.Join(parts, "; ")}
-}
 
-func checkAgain(node string) string {
-	return fmt.Sprintf("if the fault on %s may have passed, as with a loose cable, run sudo shimctl verify, "+
-		"which repeats the check", node)
-}
-
-func applicationRepair(primary, standby *pb.NodeStatus) []string {
-	otherwise := "otherwise drop the damaged table, or " + restoreDatabases(primary)
-	// WAL would carry either of those to the good copy.
-	if standby.GetReachable() && damagepb.Verdict(standby.GetState()).MayOutdo(damagepb.Verdict(primary.GetState())) {
-		otherwise = fmt.Sprintf("a table that is damaged on only one server can be dumped on the other, so do that "+
-			"first (docs/recover/emergency.md#the-servers-have-different-damaged-tables); %s", otherwise)
-	}
-	return []string{
-		fmt.Sprintf("only applications' databases are damaged on %s. If the finding names an index, REINDEX it as "+
-			"the application's user. Then run sudo shimctl verify", primary.GetName()),
-		otherwise,
-	}
-}
-
-func restoreDatabases(damaged *pb.NodeStatus) string {
-	var commands []string
-	for _, f := range damagepb.Verdict(damaged.GetState()) {
-		name := service.ShellQuote(cmp.Or(f.Database, "NAME"))
-		command := "sudo shimctl backup restore --database " + name + " --no-undo"
-		if f.Scope == scope.Applications && !slices.Contains(commands, command) {
-			commands = append(commands, command)
+	// A restore of the keys needs a primary that serves.
+	if !primary.GetState().GetGateOpen() {
+		switch damageOf(primary) {
+		case scope.Keys:
+			r.Rebuild = observed.RebuildClusterOrServe
+		case scope.Files:
+			r.Rebuild = observed.RebuildCluster
 		}
 	}
-	return fmt.Sprintf("restore the database's last dump (%s)", strings.Join(commands, "; "))
+	return r
 }
 
-const newCluster = "kineshim init --from creates a new cluster from it"
-
-func restoreKeys(primary string) string {
-	return "stop k3s, and on " + primary + " run shimctl backup restore, which replaces the table of keys"
-}
-
-// choicesWithoutGoodCopy is for a primary whose own databases are damaged. Each may lose writes.
-func (v view) choicesWithoutGoodCopy(primary, standby *pb.NodeStatus) (out []string) {
-	p, s := primary.GetName(), standby.GetName()
-	force := words.ForceInstead(v.forceInstead(p, s))
-	backup := "or use the backup: "
+func retestOf(primary *pb.NodeStatus) observed.Retest {
+	olderRelease := len(primary.GetState().GetIntegrity().GetFindings()) == 0
 	switch {
-	case damageOf(standby) > scope.Applications:
-		backup = "both copies are damaged, so use the backup: "
+	case canBeWithdrawn(primary):
+		return observed.RepeatCheck
+	case olderRelease || damageOf(primary) == scope.Keys:
+		return observed.NoRetest
+	}
+	return observed.ScrubAgain
+}
+
+func copyOf(standby *pb.NodeStatus) observed.StandbyCopy {
+	switch {
 	case !standby.GetReachable():
-		out = append(out, fmt.Sprintf("if %s is back and doesn't take over, %s", s, force))
+		return observed.CopyUnreachable
+	case damageOf(standby) > scope.Applications:
+		return observed.CopyDamaged
 	case standby.GetState().GetDataComplete():
-		out = append(out, fmt.Sprintf("to use the copy on %s, which can't take over by itself: %s", s, force))
-	default:
-		backup = s + " has no complete copy, so use the backup: "
+		return observed.CopyComplete
 	}
-	switch serves := primary.GetState().GetGateOpen(); {
-	case serves && isConfinedToTable(primary):
-		return append(out, backup+restoreKeys(p)+". Don't restart kineshim there first: it may not serve again")
-	case serves || damageOf(primary) != scope.Keys:
-		return append(out, backup+newCluster)
+	return observed.CopyIncomplete
+}
+
+// rebuildOf returns the least that replaces the node's damaged data.
+func rebuildOf(n *pb.NodeStatus) observed.Rebuild {
+	switch {
+	case damageOf(n) == scope.Templates:
+		return observed.RecreateTemplate
+	case damageOf(n) == scope.Applications:
+		return observed.RestoreDatabases
+	case isConfinedToTable(n):
+		return observed.RestoreKeys
 	}
-	return append(out, fmt.Sprintf("%s%s. Last resort, to keep this cluster: stop k3s, and on %s run shimctl serve "+
-		"--accept-loss, which serves the keys that are still readable (first shows what would be lost). "+
-		"Then run shimctl backup restore --no-undo --at TIME, with a time before that", backup, newCluster, p))
+	return observed.RebuildCluster
+}
+
+func damagedDatabases(n *pb.NodeStatus) (names []string) {
+	for _, f := range damagepb.Verdict(n.GetState()) {
+		if f.Scope == scope.Applications && !slices.Contains(names, f.Database) {
+			names = append(names, f.Database)
+		}
+	}
+	return names
 }
 
 // canBeWithdrawn reports whether shimctl verify repeats the checks behind the node's worst findings.

@@ -8,6 +8,7 @@ import (
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
 	pb "kineshim/proto"
+	"kineshim/status/words"
 )
 
 func TestAdvice_NamesBothDisksUnlessOnlyWALIsLost(t *testing.T) {
@@ -32,7 +33,7 @@ func TestAdvice_NamesBothDisksUnlessOnlyWALIsLost(t *testing.T) {
 			{Name: "a", Reachable: true, InSync: true, State: a}, {Name: "b", Reachable: true, State: b},
 		}}
 
-		got := strings.Join(health.Report(Datastore(st, time.Now())).Get(c.code, "b").Remedy, "\n")
+		got := strings.Join(words.Say(Datastore(st, time.Now())).Get(c.code, "b").Remedy, "\n")
 		if !strings.Contains(got, "b (/dev/sdb)") || strings.Contains(got, "a (/dev/sda)") != c.both {
 			t.Errorf("%s: the remedy is %q; want both disks: %v", name, got, c.both)
 		}

@@ -31,10 +31,7 @@ func Listening(self string, absent []hostcache.Absence, vips []config.VIP) healt
 		}
 	}
 
-	if len(found.Absent) == 0 {
-		return health.Pass(healthcode.ListenAddressAbsent, self)
-	}
-	return health.Fail(healthcode.ListenAddressAbsent, self, found)
+	return health.FailIf(len(found.Absent) > 0, healthcode.ListenAddressAbsent, self, found)
 }
 
 // withMoves replaces the condition MemberUnreachable of each member that calls from a new address.

@@ -169,8 +169,5 @@ func (h *Health) Recent(report func() health.Report) health.Report {
 }
 
 func volatile(name, warning string) health.Condition {
-	if warning == "" {
-		return health.Pass(healthcode.VoterVolatile, name)
-	}
-	return health.Fail(healthcode.VoterVolatile, name, observed.VolatileState{Warning: warning})
+	return health.FailIf(warning != "", healthcode.VoterVolatile, name, observed.VolatileState{Warning: warning})
 }

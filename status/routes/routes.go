@@ -61,7 +61,6 @@ func resolveAll(ctx context.Context, addresses map[string]string, resolve Resolv
 
 func check(self string, others map[string]netip.Addr) []health.Condition {
 	const memberCode, tunnelCode = healthcode.RouteThroughMember, healthcode.RouteThroughTunnel
-	member, tunnel := health.Pass(memberCode, self), health.Pass(tunnelCode, self)
 	var throughMember observed.RoutesThroughMember
 	var throughTunnel observed.RoutesThroughTunnel
 
@@ -79,12 +78,13 @@ func check(self string, others map[string]netip.Addr) []health.Condition {
 			return []health.Condition{health.Unsure(memberCode, self, observed.CheckError{Err: err.Error()})}
 		case third >= 0:
 			route := observed.IndirectRoute{To: name, Address: others[name].String(), Through: names[third]}
-			throughMember = append(throughMember, route)
-			member = health.Fail(memberCode, self, throughMember)
+			throughMember.Routes = append(throughMember.Routes, route)
 		case r.tunnel || r.detour:
-			throughTunnel = append(throughTunnel, observed.IndirectRoute{To: name, Through: r.device})
-			tunnel = health.Fail(tunnelCode, self, throughTunnel)
+			throughTunnel.Routes = append(throughTunnel.Routes, observed.IndirectRoute{To: name, Through: r.device})
 		}
 	}
-	return []health.Condition{member, tunnel}
+	return []health.Condition{
+		health.FailIf(len(throughMember.Routes) > 0, memberCode, self, throughMember),
+		health.FailIf(len(throughTunnel.Routes) > 0, tunnelCode, self, throughTunnel),
+	}
 }

@@ -170,11 +170,11 @@ func idlePostgres(c health.Condition, p observed.IdlePostgres) health.Condition 
 
 func failedRejoin(c health.Condition, p observed.FailedRejoin) health.Condition {
 	return c.Say("PostgreSQL on %s can't rejoin yet.", c.Subject).Because(c.Subject+": "+p.Reason).
-		Wait("wait: "+c.Subject+" retries automatically", FixRejoin(c.Subject, p.Reason), "")
+		Wait("wait: "+c.Subject+" retries automatically", fixRejoin(c.Subject, p.Reason), "")
 }
 
-// FixRejoin is the step for a standby that keeps failing to start, to stream or to be repaired.
-func FixRejoin(server, failure string) string {
+// fixRejoin is the step for a standby that keeps failing to start, to stream or to be repaired.
+func fixRejoin(server, failure string) string {
 	return fmt.Sprintf("fix what keeps %s from rejoining, which it retries automatically: %s", server, failure)
 }
 

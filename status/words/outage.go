@@ -137,7 +137,7 @@ func LastResort(p observed.LastResort) string {
 			"On %[2]s: sudo shimctl promote %[2]s --force", lost, p.Survivor)
 	case observed.ReplacePrimary:
 		return fmt.Sprintf("only if %s can't be repaired, give up the writes that %s lacks: %s",
-			p.Lost, p.Survivor, ForceInstead(p))
+			p.Lost, p.Survivor, forceInstead(p))
 	case observed.RecoverFromBackup:
 		return fmt.Sprintf("only if %s, give up the writes since the last backup, if there is one, and create a new "+
 			"cluster with kineshim init --from: see docs/recover/restore.md#recover-on-new-machines", lost)
@@ -145,8 +145,8 @@ func LastResort(p observed.LastResort) string {
 	return ""
 }
 
-// ForceInstead returns the commands of ReplacePrimary, without its condition.
-func ForceInstead(p observed.LastResort) string {
+// forceInstead returns the commands of ReplacePrimary, without its condition.
+func forceInstead(p observed.LastResort) string {
 	steps := fmt.Sprintf("stop kineshim on %s, and on %s run shimctl promote %[2]s --force "+
 		"(first shows what would be lost)", p.Lost, p.Survivor)
 	if p.DownWitness != "" {

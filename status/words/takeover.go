@@ -106,8 +106,8 @@ func silentWebPort(c health.Condition, p observed.SilentWebPort) health.Conditio
 	return c.Say("TCP port %d doesn't answer on %s, %s.", p.Number, c.Subject, doubt)
 }
 
-func routesThroughMember(c health.Condition, routes observed.RoutesThroughMember) health.Condition {
-	for _, r := range routes {
+func routesThroughMember(c health.Condition, p observed.RoutesThroughMember) health.Condition {
+	for _, r := range p.Routes {
 		c = c.Because(fmt.Sprintf("%s reaches %s through %s, so there is no majority if %[3]s fails",
 			c.Subject, r.To, r.Through)).
 			Do(fmt.Sprintf("give %s a direct route to %s. This shows the current one: ip route get %s",
@@ -116,8 +116,8 @@ func routesThroughMember(c health.Condition, routes observed.RoutesThroughMember
 	return c.Say("%s reaches one member only through the other.", c.Subject)
 }
 
-func routesThroughTunnel(c health.Condition, routes observed.RoutesThroughTunnel) health.Condition {
-	for _, r := range routes {
+func routesThroughTunnel(c health.Condition, p observed.RoutesThroughTunnel) health.Condition {
+	for _, r := range p.Routes {
 		c = c.Because(fmt.Sprintf("%s reaches %s through %s", c.Subject, r.To, r.Through)).
 			Do(fmt.Sprintf("make sure that %s on %s doesn't lead through the third member. If that is a Tailscale "+
 				"subnet router, on %[2]s: sudo tailscale set --accept-routes=false", r.Through, c.Subject))
@@ -125,8 +125,8 @@ func routesThroughTunnel(c health.Condition, routes observed.RoutesThroughTunnel
 	return c.Say("%s reaches a member through a tunnel.", c.Subject)
 }
 
-func unreadyAPIServers(c health.Condition, servers observed.UnreadyAPIServers) health.Condition {
-	for _, s := range servers {
+func unreadyAPIServers(c health.Condition, p observed.UnreadyAPIServers) health.Condition {
+	for _, s := range p.Servers {
 		c = c.Because(fmt.Sprintf("%s: the API server at %s is not ready: %s", c.Subject, s.Name, s.Err))
 	}
 	return c.Say("The load balancer on %s doesn't reach its own Kubernetes API.", c.Subject).
@@ -135,8 +135,8 @@ func unreadyAPIServers(c health.Condition, servers observed.UnreadyAPIServers) h
 			"sudo shimctl config edit")
 }
 
-func unheldPods(c health.Condition, pods observed.UnheldPods) health.Condition {
-	for _, pod := range pods {
+func unheldPods(c health.Condition, p observed.UnheldPods) health.Condition {
+	for _, pod := range p.Pods {
 		c = c.Because(fmt.Sprintf("%s: can't change the tolerations of pod %s: %s", c.Subject, pod.Name, pod.Err))
 	}
 	return c.Say("Kubernetes may replace a pod that writes files without proof, as seen by %s.", c.Subject).
@@ -146,10 +146,10 @@ func unheldPods(c health.Condition, pods observed.UnheldPods) health.Condition {
 			"see docs/reference/moving-pods.md#held-pods")
 }
 
-func missingImages(c health.Condition, missing observed.MissingImages) health.Condition {
+func missingImages(c health.Condition, p observed.MissingImages) health.Condition {
 	const maxListed = 5
-	return c.Say("%s lacks %d of the images that it needs for a failover.", c.Subject, len(missing)).
-		Because(abridge.List(missing, maxListed)...).
+	return c.Say("%s lacks %d of the images that it needs for a failover.", c.Subject, len(p.Lines)).
+		Because(abridge.List(p.Lines, maxListed)...).
 		Do("Fix the cause, and retry on " + c.Subject + ": sudo shimctl images pull").
 		OrElse("If the registry needs credentials, put them in /etc/rancher/k3s/registries.yaml, and restart k3s. " +
 			"imagePullSecrets aren't read.")

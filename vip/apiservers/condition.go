@@ -23,7 +23,7 @@ func Condition(cfg config.Node, all []apibalancer.State, installed bool) health.
 	for _, s := range independent(cfg, all) {
 		switch {
 		case s.Problem != "":
-			unready = append(unready, observed.NamedError{Name: s.Address, Err: s.Problem})
+			unready.Servers = append(unready.Servers, observed.NamedError{Name: s.Address, Err: s.Problem})
 		case s.WasReady:
 			return health.Pass(code, cfg.Name)
 		default:

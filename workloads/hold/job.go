@@ -64,16 +64,13 @@ func applyIfEnabled(ctx context.Context, kv etcdserverpb.KVClient, cfg config.No
 }
 
 func condition(self string, refusals []Refusal, err error) health.Condition {
-	switch {
-	case err != nil:
+	if err != nil {
 		return health.Unsure(healthcode.PodsNotHeld, self, observed.CheckError{Err: err.Error()})
-	case len(refusals) == 0:
-		return health.Pass(healthcode.PodsNotHeld, self)
 	}
 
-	var pods observed.UnheldPods
+	var found observed.UnheldPods
 	for _, r := range refusals {
-		pods = append(pods, observed.NamedError{Name: r.Pod, Err: r.Err.Error()})
+		found.Pods = append(found.Pods, observed.NamedError{Name: r.Pod, Err: r.Err.Error()})
 	}
-	return health.Fail(healthcode.PodsNotHeld, self, pods)
+	return health.FailIf(len(refusals) > 0, healthcode.PodsNotHeld, self, found)
 }

@@ -97,11 +97,8 @@ func (s Server) pullIfEnabled(ctx context.Context, d *rootjob.Daemon, backOff bo
 }
 
 func condition(self string, missing []string, err error) health.Condition {
-	switch {
-	case err != nil && !errors.Is(err, errDisabled):
+	if err != nil && !errors.Is(err, errDisabled) {
 		return health.Unsure(healthcode.ImageMissing, self, observed.CheckError{Err: err.Error()})
-	case len(missing) == 0:
-		return health.Pass(healthcode.ImageMissing, self)
 	}
-	return health.Fail(healthcode.ImageMissing, self, observed.MissingImages(missing))
+	return health.FailIf(len(missing) > 0, healthcode.ImageMissing, self, observed.MissingImages{Lines: missing})
 }

@@ -8,7 +8,7 @@ import (
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/proto"
-	"kineshim/status/checks"
+	"kineshim/status/words"
 )
 
 // acceptPhrase must be typed to confirm.
@@ -89,6 +89,6 @@ func serveDamaged(ctx context.Context, a *command.App, dryRun bool) error {
 	}
 	fmt.Fprintf(a.Stdout, "%s is serving. Restore the backup now (stop k3s on both servers, and run "+
 		"shimctl backup restore),\nor check what is missing.\n"+
-		"Then %s.\n", self, checks.CheckDisk(self, n.Status.Member(self).GetState().GetIntegrity()))
+		"Then %s.\n", self, words.CheckDisk(self, n.Status.Member(self).GetState().GetIntegrity().GetDisk()))
 	return nil
 }

@@ -24,6 +24,7 @@ import (
 	"kineshim/internal/health/healthcode"
 	"kineshim/proto"
 	"kineshim/status/checks"
+	"kineshim/status/words"
 )
 
 // logProgressEvery is the interval of progress lines if stderr isn't a terminal.
@@ -76,8 +77,8 @@ func runVerify(ctx context.Context, a *command.App, format command.Format) error
 	}
 	for _, r := range results {
 		fmt.Fprintf(a.Stdout, "%s: %s\n", r.GetNode(), verifyResult(r))
-		if remedy := checks.ScrubRemedy(r.GetNode(), r.GetIntegrity()); remedy != "" {
-			fmt.Fprintf(a.Stdout, "  do: %s\n", remedy)
+		if remedy := r.GetIntegrity().GetScrubRemedy(); remedy != "" {
+			fmt.Fprintf(a.Stdout, "  do: %s\n", words.ScrubRemedy(r.GetNode(), remedy))
 		}
 	}
 	if overall == proto.VerifyDamaged {
@@ -149,7 +150,7 @@ func afterDamage(ctx context.Context, a *command.App, n *client.Node, results []
 	advice := []string{"see shimctl status: the damaged copy may have been replaced already"}
 	for _, r := range results {
 		if r.GetResult() == proto.VerifyDamaged {
-			advice = append(advice, checks.CheckDisk(r.GetNode(), r.GetIntegrity()))
+			advice = append(advice, words.CheckDisk(r.GetNode(), r.GetIntegrity().GetDisk()))
 		}
 	}
 	return advice

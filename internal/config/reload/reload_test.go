@@ -104,6 +104,9 @@ func TestReload_AppliesWhatItCan(t *testing.T) {
 			if pending := c.file != c.want; pending != slices.Equal(d.Warnings(), c.lines[len(c.lines)-1:]) {
 				t.Errorf("warnings: %q", d.Warnings())
 			}
+			if got, want := errors.Is(errors.Join(d.Problems()...), ErrRestartNeeded), c.file != c.want; got != want {
+				t.Errorf("Problems() = %v; want ErrRestartNeeded: %v", d.Problems(), want)
+			}
 			d.file = testConfig{1, 5, ""}
 			if _, err := d.Reload(t.Context()); err != nil || len(d.Warnings()) > 0 {
 				t.Errorf("after reverting the file: %v, %q", err, d.Warnings())

@@ -20,19 +20,19 @@ type SilentWebPort struct {
 }
 
 // RoutesThroughMember are a member's routes that lead through the third member.
-type RoutesThroughMember []IndirectRoute
+type RoutesThroughMember struct{ Routes []IndirectRoute }
 
 // RoutesThroughTunnel are a member's routes that lead through a network device whose other end is unknown.
-type RoutesThroughTunnel []IndirectRoute
+type RoutesThroughTunnel struct{ Routes []IndirectRoute }
 
 // IndirectRoute leads to the member To, at Address.
 type IndirectRoute struct{ To, Address, Through string }
 
 // UnreadyAPIServers are those that a server's load balancer would need without the other machine.
-type UnreadyAPIServers []NamedError
+type UnreadyAPIServers struct{ Servers []NamedError }
 
 // UnheldPods are those whose tolerations Kubernetes has refused to change.
-type UnheldPods []NamedError
+type UnheldPods struct{ Pods []NamedError }
 
 // MissingImages has a line for each image that a server has failed to pull, with the cause.
-type MissingImages []string
+type MissingImages struct{ Lines []string }
