@@ -4112,6 +4112,8 @@ type Application struct {
 	Why           []string               `protobuf:"bytes,8,rep,name=why,proto3" json:"why,omitempty"`
 	Needs         []string               `protobuf:"bytes,9,rep,name=needs,proto3" json:"needs,omitempty"` // the machines after whose loss it would stay down until an operator acts
 	Volumes       []*ApplicationVolume   `protobuf:"bytes,10,rep,name=volumes,proto3" json:"volumes,omitempty"`
+	Plan          string                 `protobuf:"bytes,11,opt,name=plan,proto3" json:"plan,omitempty"` // what happens next; empty unless it is down
+	Do            []string               `protobuf:"bytes,12,rep,name=do,proto3" json:"do,omitempty"`     // the steps that restore only this application
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4212,6 +4214,20 @@ func (x *Application) GetNeeds() []string {
 func (x *Application) GetVolumes() []*ApplicationVolume {
 	if x != nil {
 		return x.Volumes
+	}
+	return nil
+}
+
+func (x *Application) GetPlan() string {
+	if x != nil {
+		return x.Plan
+	}
+	return ""
+}
+
+func (x *Application) GetDo() []string {
+	if x != nil {
+		return x.Do
 	}
 	return nil
 }
@@ -5869,7 +5885,7 @@ const file_kineshim_proto_rawDesc = "" +
 	"\x0fApplicationList\x12\x18\n" +
 	"\aunknown\x18\x01 \x01(\tR\aunknown\x12,\n" +
 	"\x04rows\x18\x02 \x03(\v2\x18.kineshim.v1.ApplicationR\x04rows\x12%\n" +
-	"\x0epower_switches\x18\x03 \x03(\tR\rpowerSwitches\"\x86\x02\n" +
+	"\x0epower_switches\x18\x03 \x03(\tR\rpowerSwitches\"\xaa\x02\n" +
 	"\vApplication\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x14\n" +
@@ -5881,7 +5897,9 @@ const file_kineshim_proto_rawDesc = "" +
 	"\x03why\x18\b \x03(\tR\x03why\x12\x14\n" +
 	"\x05needs\x18\t \x03(\tR\x05needs\x128\n" +
 	"\avolumes\x18\n" +
-	" \x03(\v2\x1e.kineshim.v1.ApplicationVolumeR\avolumes\"\xa0\x01\n" +
+	" \x03(\v2\x1e.kineshim.v1.ApplicationVolumeR\avolumes\x12\x12\n" +
+	"\x04plan\x18\v \x01(\tR\x04plan\x12\x0e\n" +
+	"\x02do\x18\f \x03(\tR\x02do\"\xa0\x01\n" +
 	"\x11ApplicationVolume\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02on\x18\x02 \x03(\tR\x02on\x12*\n" +

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/workloads/rules"
 )
 
@@ -54,11 +55,12 @@ func (c *Catalog) entry(uid string) CatalogEntry {
 	return (*c)[uid]
 }
 
-// lacks reports whether a restore is known to refuse the claim.
-func (c *Catalog) lacks(claim rules.LocalClaim) bool {
-	e := c.entry(claim.UID)
-	neverBackedUp := c != nil && e.BackupAt.IsZero() && !e.Unused
-	return claim.Excluded || neverBackedUp
+// describe returns what is known about a claim's backups.
+func (c *Catalog) describe(claim rules.LocalClaim) observed.PinnedClaim {
+	v := withBackup(rules.Volume{ClaimUID: claim.UID}, c)
+	return observed.PinnedClaim{
+		Ref: claim.Ref, BackupAt: v.BackupAt, BackupUnknown: v.BackupUnknown, Empty: v.Empty, Excluded: claim.Excluded,
+	}
 }
 
 // restores returns the recent ones, the latest first.

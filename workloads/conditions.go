@@ -4,16 +4,18 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
 
+	core "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
+	"kineshim/internal/cli/abridge"
 	"kineshim/internal/config"
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/workloads/liveness"
 	"kineshim/workloads/rules"
 )
@@ -23,10 +25,8 @@ const (
 	maxObservationAge = 3 * idleEvery
 	// suspectAfter is the silence after which an earlier observation says nothing about the other server's pods.
 	suspectAfter = 3 * observeEvery
-	// k3sStartsWithin is how long the advice is to wait for the k3s of a server that has returned.
-	k3sStartsWithin = 2 * time.Minute
-	// maxNamed limits the workloads or volumes that a message names.
-	maxNamed = 5
+	// maxNamed limits the volumes that a message names.
+	maxNamed = 6
 )
 
 // observation is what Kubernetes showed at one moment.
@@ -41,21 +41,23 @@ type observation struct {
 	broken []rules.BrokenUpdate
 	// survey may be from an earlier observation.
 	survey survey
-	// schedulable is about this server.
-	schedulable health.Condition
+	// unschedulable is why this server couldn't take pods; nil: it could.
+	unschedulable *observed.Unschedulable
 	// switchedOff means that kineshim has cut the other server's power, and rebooting that it has announced its
 	// absence, and isn't overdue.
 	switchedOff, rebooting bool
 	// longGone means that the other machine is silent, and its Node has been down for a whole hold-off.
 	longGone bool
+	// announced means that the other kineshim was stopped on purpose.
+	announced bool
 	// booting means that this server is returning from a shutdown.
 	booting bool
 	// These are names of servers. absent are marked as lost, shut down or drained.
-	notReady, absent, maintenance, lifted []string
-	// joining are those of notReady whose k3s is starting for the first time.
-	joining []string
+	ready, notReady, absent, maintenance, lifted []string
+	// neverReady are those of notReady whose k3s has never worked. joining have been added recently.
+	neverReady, joining []string
 	// rebuilding and single describe the Longhorn volumes that have one good copy, unless copiesUnknown.
-	rebuilding, single []string
+	rebuilding, single []observed.Copies
 	copiesUnknown      error
 }
 
@@ -104,7 +106,8 @@ func (m *Manager) observe(ctx context.Context, a *api, c *rules.Cluster) error {
 	if !slices.Equal(o.outage.Unrecovered, earlier.outage.Unrecovered) {
 		m.saveUnrecovered(o.outage.Unrecovered)
 	}
-	o.schedulable = m.schedulable(c)
+	o.unschedulable = m.whyUnschedulable(c)
+	o.announced = m.lastWord().stopped
 	o.booting = rules.Booting(c.Server(m.cfg.Self), o.at)
 	if n := c.Server(m.cfg.Other); n != nil {
 		o.switchedOff = rules.SwitchedOff(n, in.readOff)
@@ -112,21 +115,8 @@ func (m *Manager) observe(ctx context.Context, a *api, c *rules.Cluster) error {
 		o.rebooting = v.Silent && rules.Expected(n) && !m.overdue(in) || !v.Silent && rules.Booting(n, o.at)
 	}
 	for _, name := range []string{m.cfg.Self, m.cfg.Other} {
-		n := c.Server(name)
-		if n != nil && !rules.Ready(n) {
-			o.notReady = append(o.notReady, name)
-		}
-		if n != nil && rules.NeverReady(n) && o.at.Sub(n.CreationTimestamp.Time).Abs() < k3sStartsWithin {
-			o.joining = append(o.joining, name)
-		}
-		if n != nil && (rules.Expected(n) || n.Annotations[rules.LostAnnotation] != "") {
-			o.absent = append(o.absent, name)
-		}
-		if n != nil && n.Annotations[rules.CordonedAnnotation] == rules.ForMaintenance {
-			o.maintenance = append(o.maintenance, name)
-		}
-		if n != nil && n.Annotations[rules.LiftedAnnotation] != "" {
-			o.lifted = append(o.lifted, name)
+		if n := c.Server(name); n != nil {
+			o.addServer(name, n)
 		}
 	}
 	m.mu.Lock()
@@ -136,11 +126,27 @@ func (m *Manager) observe(ctx context.Context, a *api, c *rules.Cluster) error {
 	return nil
 }
 
-func appendCopies(lines []string, node string, volumes []string) []string {
-	if len(volumes) == 0 {
-		return lines
+// addServer adds a server's name to the lists that its Node belongs in.
+func (o *observation) addServer(name string, n *core.Node) {
+	addIf := func(list *[]string, belongs bool) {
+		if belongs {
+			*list = append(*list, name)
+		}
 	}
-	return append(lines, fmt.Sprintf("%s has the only good copy of volume %s", node, named(volumes)))
+	addIf(&o.ready, rules.Ready(n))
+	addIf(&o.notReady, !rules.Ready(n))
+	addIf(&o.neverReady, rules.NeverReady(n))
+	addIf(&o.joining, rules.NeverReady(n) && o.at.Sub(n.CreationTimestamp.Time).Abs() < slowK3sStart)
+	addIf(&o.absent, rules.Expected(n) || n.Annotations[rules.LostAnnotation] != "")
+	addIf(&o.maintenance, n.Annotations[rules.CordonedAnnotation] == rules.ForMaintenance)
+	addIf(&o.lifted, n.Annotations[rules.LiftedAnnotation] != "")
+}
+
+func appendCopies(all []observed.Copies, node string, volumes []string) []observed.Copies {
+	if len(volumes) == 0 {
+		return all
+	}
+	return append(all, observed.Copies{Node: node, Volumes: volumes})
 }
 
 // Conditions returns what is known about the Nodes and pods. It doesn't block.
@@ -148,7 +154,6 @@ func (m *Manager) Conditions() []health.Condition {
 	s := m.standpoint()
 	if s.disabled {
 		s = standpoint{self: s.self, other: s.other}
-		s.schedulable = health.Pass(healthcode.NodeUnschedulable, s.self)
 		pods := s.pods()
 		for i := range pods {
 			pods[i].Disabled = true
@@ -182,6 +187,8 @@ type standpoint struct {
 	failure         error
 	catalog         *Catalog
 	disabled, blind bool
+	// unitStarting means that systemd says that k3s is starting, and that this hasn't taken too long.
+	unitStarting bool
 	// knowsOther means that the other machine hasn't fallen silent since the observation.
 	knowsOther                        bool
 	enabledAt, peerSince, unchangedAt time.Time
@@ -199,93 +206,54 @@ func (m *Manager) standpoint() standpoint {
 		observation: m.seen, Standing: standing, self: m.cfg.Self, other: m.cfg.Other, settings: settings, verdict: v,
 		incident: in, failure: m.failure, disabled: m.identityLoaded && !m.Enabled(), blind: m.blind,
 		knowsOther: m.seen.silent || alive, enabledAt: m.enabledAt, peerSince: m.peerSince, unchangedAt: m.unchangedAt,
-		catalog: m.catalog.Load(),
+		catalog: m.catalog.Load(), unitStarting: time.Since(m.unitStartingSince) < slowK3sStart,
 	}
 }
 
 func (o observation) current() bool { return time.Since(o.at) <= maxObservationAge }
 
-// returning reports whether a server was absent, and its k3s may still be starting.
-func (s standpoint) returning(server string) bool {
-	return slices.Contains(s.absent, server) && time.Since(s.peerSince) < k3sStartsWithin
-}
-
 func (s standpoint) access() health.Condition {
 	if s.failure == nil {
 		return health.Pass(healthcode.KubernetesUnreachable, s.self)
 	}
-	fail := func(summary string) health.Condition {
-		return health.Fail(healthcode.KubernetesUnreachable, s.self, nil).Say(summary, s.self).
-			Because(fmt.Sprintf("%s can't move pods: %v", s.self, s.failure))
-	}
+
 	_, otherCA := errors.AsType[*tls.CertificateVerificationError](s.failure)
-	switch {
-	case otherCA || apierrors.IsUnauthorized(s.failure) || apierrors.IsForbidden(s.failure):
-		return fail("%s has no access to Kubernetes, so it can't move pods.").
-			Do("on "+s.self+": sudo shimctl workloads enable", checkK3s(s.self))
-	case !s.blind:
-		return fail("Requests to k3s fail on %s.").Do(checkK3s(s.self))
-	case s.at.IsZero() && time.Since(s.enabledAt) < k3sStartsWithin:
-		return fail("k3s hasn't started yet on %s.").Wait(awaitK3s(s.self), "", "")
-	}
-	return fail("k3s is down on %s.").Do(checkK3s(s.self))
+	refused := otherCA || apierrors.IsUnauthorized(s.failure) || apierrors.IsForbidden(s.failure)
+	hasJustBooted := s.blind && !refused && s.at.IsZero() && time.Since(s.enabledAt) < k3sStartsWithin
+	return health.Fail(healthcode.KubernetesUnreachable, s.self, observed.NoKubernetes{
+		Error: s.failure.Error(), Refused: refused, Down: s.blind, Starting: hasJustBooted || s.unitStarting,
+	})
 }
 
 func (s standpoint) nodes() (all []health.Condition) {
 	for _, name := range []string{s.self, s.other} {
-		ready, inService := health.Pass(healthcode.NodeNotReady, name), health.Pass(healthcode.MaintenanceOn, name)
-		if slices.Contains(s.notReady, name) {
-			ready = health.Fail(healthcode.NodeNotReady, name, nil).Say("The Node of %s is not Ready.", name).Do(checkK3s(name))
+		failIfIn := func(servers []string, code health.Code, params any) health.Condition {
+			if slices.Contains(servers, name) {
+				return health.Fail(code, name, params)
+			}
+			return health.Pass(code, name)
 		}
-		if ready.Fails() && (s.returning(name) || slices.Contains(s.joining, name)) {
-			ready = ready.Wait(awaitK3s(name), "", "")
-		}
-		lifted := health.Pass(healthcode.MaintenanceLifted, name)
-		if slices.Contains(s.lifted, name) {
-			lifted = health.Fail(healthcode.MaintenanceLifted, name, nil).Say(
-				"The maintenance of %s was ended, because the other server is lost.", name).
-				Do("don't switch " + name + " off: it runs the applications. Bring the other server back first")
-		}
-		if slices.Contains(s.maintenance, name) {
-			inService = health.Fail(healthcode.MaintenanceOn, name, nil).Say("%s is in maintenance, and takes no pods.", name).
-				Do(endMaintenance(name))
-		}
-		all = append(all, ready, inService, lifted)
+		all = append(all,
+			failIfIn(s.notReady, healthcode.NodeNotReady, observed.UnreadyNode{Starting: s.k3sIsStarting(name)}),
+			failIfIn(s.maintenance, healthcode.MaintenanceOn, observed.Maintenance{}),
+			failIfIn(s.lifted, healthcode.MaintenanceLifted, observed.Maintenance{Lifted: true}))
 	}
-	return append(all, s.schedulable, s.address(), s.power(), health.Pass(healthcode.ServerSwitchedOff, s.self))
+	return append(all, s.schedulable(), s.address(), s.power(), health.Pass(healthcode.ServerSwitchedOff, s.self))
 }
 
 func (s standpoint) volumes() []health.Condition {
-	if s.copiesUnknown != nil {
-		return []health.Condition{health.Unsure(healthcode.VolumeDegraded, "", nil).Say("%s", s.copiesUnknown.Error())}
+	if err := s.copiesUnknown; err != nil {
+		return []health.Condition{health.Unsure(healthcode.VolumeDegraded, "", observed.SingleCopies{Error: err.Error()})}
 	}
+
 	all := []health.Condition{health.Pass(healthcode.VolumeDegraded, "")}
 	if len(s.rebuilding) > 0 {
-		all[0] = health.Fail(healthcode.VolumeDegraded, "", nil).Say("A Longhorn volume has only one good copy.").Because(s.rebuilding...).
-			Do("don't restart that server until Longhorn has rebuilt the other copy. Longhorn's page shows the progress")
+		all[0] = health.Fail(healthcode.VolumeDegraded, "", observed.SingleCopies{Copies: s.rebuilding})
 	}
 	if len(s.single) > 0 {
-		all = append(all, health.Fail(healthcode.VolumeSingleCopy, "", nil).Say(
-			"A Longhorn volume has only one good copy, and is not being rebuilt.").Because(s.single...))
+		all = append(all, health.Fail(healthcode.VolumeSingleCopy, "", observed.SingleCopies{Copies: s.single}))
 	}
 	return all
 }
 
-func checkK3s(server string) string { return "check k3s on " + server + ": systemctl status k3s" }
-
-func awaitK3s(server string) string {
-	return "wait until k3s on " + server + " has started: systemctl status k3s"
-}
-
-func endMaintenance(server string) string { return "on " + server + ": sudo shimctl maintenance end" }
-
-func named[T any](all []T) string {
-	var names []string
-	for _, w := range all[:min(len(all), maxNamed)] {
-		names = append(names, fmt.Sprint(w))
-	}
-	if len(all) > maxNamed {
-		names = append(names, fmt.Sprintf("and %d more", len(all)-maxNamed))
-	}
-	return strings.Join(names, ", ")
-}
+func named(names []string) string { return strings.Join(abridge.List(names, maxNamed), ", ") }

@@ -131,7 +131,10 @@ func (m *Manager) drain(ctx context.Context, a *api, why string, progress func(*
 			progress(&pb.DrainProgress{Text: fmt.Sprint("volumes that have yet to detach: ", len(attached))})
 		default:
 			rebuilding, single := c.OnlyOn(own.Name)
-			staying := appendCopies(step.Staying, m.cfg.Self, append(rebuilding, single...))
+			staying := step.Staying
+			if volumes := append(rebuilding, single...); len(volumes) > 0 {
+				staying = append(staying, fmt.Sprintf("%s has the only good copy of volume %s", m.cfg.Self, named(volumes)))
+			}
 			if why == rules.ForMaintenance {
 				staying = append(staying, m.standpoint().stopping()...)
 			}

@@ -9,6 +9,7 @@ import (
 
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/k3s/k3sdata"
 	"kineshim/workloads/rules"
 )
@@ -91,19 +92,13 @@ func (m *Manager) takeOver(ctx context.Context, a *api, c *rules.Cluster, why st
 
 // address returns whether the virtual address leads to a working k3s.
 func (s standpoint) address() health.Condition {
-	isInstalling := slices.Contains(s.joining, s.AddressOn) && !s.survey.hasUsersApplications()
+	isInstalling := slices.Contains(s.neverReady, s.AddressOn) && !s.survey.hasUsersApplications()
 	if !slices.Contains(s.notReady, s.AddressOn) || isInstalling {
 		return health.Pass(healthcode.AddressWithoutNode, "")
 	}
-	c := health.Fail(healthcode.AddressWithoutNode, "", nil).Say(
-		"APPLICATIONS ARE DOWN: the virtual address is on %s, whose Node is not Ready.", s.AddressOn).
-		Because("requests to the virtual address need k3s on " + s.AddressOn)
-	for _, name := range []string{s.self, s.other} {
-		if !slices.Contains(s.notReady, name) {
-			c = c.Do("fix any trouble with the disk or address of " + name + ", and run: sudo shimctl promote " + name)
-		}
-	}
-	return c.Do(checkK3s(s.AddressOn))
+	return health.Fail(healthcode.AddressWithoutNode, "", observed.AddressOnUnreadyNode{
+		Server: s.AddressOn, Starting: s.k3sIsStarting(s.AddressOn), Alternative: s.alternativeTo(s.AddressOn),
+	})
 }
 
 func (m *Manager) vacate(ctx context.Context, a *api, why string) error {

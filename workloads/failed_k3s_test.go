@@ -56,7 +56,8 @@ func TestManager_FirstStartOfK3sIsNoOutage(t *testing.T) {
 		"installation":    {age: time.Second, namespace: addOns, waits: true},
 		"replaced server": {age: time.Second, namespace: "shop", waits: true, down: true},
 		"has been Ready":  {age: time.Minute, readyFor: time.Second, namespace: addOns, down: true},
-		"never starts":    {age: 5 * time.Minute, namespace: addOns, down: true},
+		"slow start":      {age: 7 * time.Minute, namespace: addOns, waits: true},
+		"never starts":    {age: slowK3sStart, namespace: addOns},
 	} {
 		simulate(t, func(w *world) {
 			created := time.Now().Add(-c.age)

@@ -72,6 +72,8 @@ type Config struct {
 	// primary for a switchover to this server.
 	Armed    func() bool
 	TakeOver func(ctx context.Context, why string) error
+	// K3sIsStarting reports whether k3s's unit is in the middle of its start.
+	K3sIsStarting func(context.Context) bool
 	// Addresses returns this machine's own IP addresses.
 	Addresses func() ([]string, error)
 	Datastore etcdserverpb.KVClient
@@ -122,6 +124,8 @@ type Manager struct {
 	seen    observation
 	// blind means that the last pass saw nothing, and no request has since.
 	blind bool
+	// unitStartingSince is when k3s's unit was first seen to be starting; zero: it isn't.
+	unitStartingSince time.Time
 	// unchangedAt is when it was last known that no API server could have ended the outage in seen.
 	unchangedAt time.Time
 }
@@ -149,6 +153,7 @@ func (m *Manager) Run(ctx context.Context) {
 	m.workers.Go(func() { m.watch(ctx) })
 	m.workers.Go(func() { m.followIdentity(ctx) })
 	m.workers.Go(func() { m.withdrawEarly(ctx) })
+	m.workers.Go(func() { m.followK3sUnit(ctx) })
 	var (
 		due  time.Time
 		last situation
@@ -220,7 +225,7 @@ func (m *Manager) pass(ctx context.Context, a *api, s situation) time.Duration {
 	// A missing API server is an early sign that its Node will turn NotReady.
 	case !s.silent && (slices.Contains(now.notReady, now.AddressOn) || apiServers == 1):
 		return suspectEvery
-	case now.blind, now.schedulable.Waiting, len(now.outage.Pending) > 0, !s.silent && len(now.outage.All()) > 0,
+	case now.blind, now.isReturning(), len(now.outage.Pending) > 0, !s.silent && len(now.outage.All()) > 0,
 		len(now.outage.Starting) > 0:
 		return startingEvery
 	}

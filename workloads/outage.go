@@ -3,61 +3,74 @@ package workloads
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/workloads/rules"
 )
 
-// pods returns which applications are down, why, and what to do.
-func (s standpoint) pods() (all []health.Condition) {
-	o := s.outage
-	down := strings.Join(o.Down, " and ")
-	for _, one := range []struct {
-		code      health.Code
-		workloads []rules.Workload
-		explain   func(c health.Condition, down string) health.Condition
-	}{
-		{healthcode.PodsWaiting, o.Waiting, s.waiting}, {healthcode.PodsPending, o.Pending, s.pending},
-		{healthcode.PodsPinned, o.Pinned, s.pinned},
-	} {
-		switch {
-		case len(one.workloads) > 0:
-			c := health.Fail(one.code, "", nil).Say("APPLICATIONS ARE DOWN").Because("no pod is ready of " + named(one.workloads))
-			all = append(all, naming(one.explain(c, down), one.workloads))
-		case len(o.Starting) > 0:
-			c := health.Unsure(one.code, "", nil).Say("%s", "These applications are starting: "+named(o.Starting)+".")
-			all = append(all, naming(c, o.Starting))
-		default:
-			all = append(all, health.Pass(one.code, ""))
-		}
-		if one.code == healthcode.PodsPinned {
-			all[len(all)-1] = all[len(all)-1].With(healthcode.Restores, s.catalog.restores())
-		}
+// pods returns which applications are down, and why.
+func (s standpoint) pods() []health.Condition {
+	return []health.Condition{
+		s.podsCondition(healthcode.PodsWaiting, s.outage.Waiting, s.waiting()),
+		s.podsCondition(healthcode.PodsPending, s.outage.Pending, s.pending()),
+		s.podsCondition(healthcode.PodsPinned, s.outage.Pinned, s.pinned()).With(healthcode.Restores, s.catalog.restores()),
 	}
-	return all
 }
 
-func naming(c health.Condition, workloads []rules.Workload) health.Condition {
-	for _, w := range workloads {
+func (s standpoint) podsCondition(code health.Code, down []rules.Workload, params any) health.Condition {
+	c := health.Fail(code, "", params)
+	if len(down) == 0 {
+		down = s.outage.Starting
+		c = health.Unsure(code, "", observed.StartingPods{Workloads: titles(down)})
+	}
+	if len(down) == 0 {
+		return health.Pass(code, "")
+	}
+
+	for _, w := range down {
 		c.Applications = append(c.Applications, w.Ref())
 	}
 	return c
 }
 
-// expecting advises waiting, if the server is on its way back.
-func (s standpoint) expecting(c health.Condition, down string) (_ health.Condition, ok bool) {
-	switch {
-	case down == s.other && s.rebooting:
-		c.Summary += fmt.Sprintf(" until %s is back from its planned shutdown.", down)
-		return c.Wait(fmt.Sprintf("wait for %s. Only if it stays off, on %s: sudo shimctl node off %[1]s", down, s.self),
-			"", ""), true
-	case down == s.self && s.booting, s.returning(down):
-		c.Summary += fmt.Sprintf(" until k3s on %s has started.", down)
-		return c.Wait(awaitK3s(down), "", ""), true
+func titles[T any](all []T) (titles []string) {
+	for _, one := range all {
+		titles = append(titles, fmt.Sprint(one))
 	}
-	return c, false
+	return titles
+}
+
+// describeOutage returns the servers' part in the outage of some workloads.
+func (s standpoint) describeOutage(workloads []rules.Workload) observed.PodOutage {
+	o := observed.PodOutage{Workloads: titles(workloads)}
+	for _, name := range []string{s.self, s.other} {
+		if !slices.Contains(s.outage.Down, name) {
+			continue
+		}
+		silent := name == s.other && s.silent
+		o.Down = append(o.Down, observed.DownServer{
+			Name: name, Silent: silent, Expected: silent && s.rebooting, Starting: s.k3sIsStarting(name),
+		})
+	}
+
+	if len(o.Down) == 1 {
+		o.Survivor = s.alternativeTo(o.Down[0].Name)
+	}
+	return o
+}
+
+// alternativeTo returns the other server of the two, if that can run pods.
+func (s standpoint) alternativeTo(server string) string {
+	other := s.self
+	if server == s.self {
+		other = s.other
+	}
+	if !slices.Contains(s.ready, other) || (other == s.other && s.silent) {
+		return ""
+	}
+	return other
 }
 
 // needsProof reports whether exclusive pods are waiting for it.
@@ -67,75 +80,37 @@ func (s standpoint) needsProof() bool {
 	})
 }
 
-func (s standpoint) waiting(c health.Condition, down string) health.Condition {
-	if c, ok := s.expecting(c, down); ok {
-		return c
-	}
-	if !s.silent {
-		c.Summary += fmt.Sprintf(": their pods are on %s, whose Node is not Ready.", down)
-		return c.Do(checkK3s(down), fmt.Sprintf("if k3s can't be fixed: switch %s off, and then on %s: "+
-			"sudo shimctl node off %[1]s", down, s.survivorOf(down)))
-	}
-	switch {
-	case s.Paused:
-		c = c.Because("failover is paused, so no pods move")
-	case s.verdict.Doubt != "":
-		c = c.Because("no pods move yet: " + s.verdict.Doubt)
-	case s.needsProof():
-		c = c.Because("pods that must not run twice need proof that " + s.other + " is off")
-	}
-	if s.incident.spared != "" {
-		c = c.Because("its power is left on: " + s.incident.spared)
+func (s standpoint) waiting() observed.WaitingPods {
+	p := observed.WaitingPods{
+		PodOutage: s.describeOutage(s.outage.Waiting), HeldOff: s.verdict.HeldOff, Paused: s.Paused,
+		NeedsProof: s.needsProof(), Doubt: s.verdict.Doubt, Spared: s.incident.spared,
 	}
 	if problem := s.incident.switchProblem; problem != nil {
-		c = c.Because("its power switch gives no proof: " + problem.Error())
+		p.SwitchError = problem.Error()
 	}
-	unplug := confirmOff(s.other, s.self)
+
 	_, hasSwitch := s.settings.Fence[s.other]
-	canCut := hasSwitch && s.incident.spared == "" && s.incident.switchProblem == nil
+	canCut := hasSwitch && p.Spared == "" && p.SwitchError == ""
 	willBeLost := s.verdict.Lost || s.verdict.HeldOff || s.verdict.Confirming
-	if s.Paused || !willBeLost || (s.needsProof() && !canCut) {
-		c.Summary += fmt.Sprintf(" until %s is back, or is known to be off.", s.other)
-		return c.Do(unplug)
-	}
-	c.Summary += fmt.Sprintf(" until their pods have moved from %s.", s.other)
-	if s.verdict.HeldOff {
-		return c.Wait("wait: the pods move automatically unless "+s.other+" returns. To move them now, "+unplug, "",
-			"hold-off")
-	}
-	return c.Wait("wait: the pods move automatically", unplug, "")
+	p.WillMove = !s.Paused && willBeLost && (!p.NeedsProof || canCut)
+	return p
 }
 
-func (s standpoint) pending(c health.Condition, down string) health.Condition {
-	c = s.explainMoves(c)
-	if len(s.failedMoves) == len(s.outage.Pending) {
-		c.Summary += ": a move of their volumes has failed."
-		return c
+func (s standpoint) pending() observed.PendingPods {
+	p := observed.PendingPods{PodOutage: s.describeOutage(s.outage.Pending)}
+	if slices.Contains(s.maintenance, p.Survivor) {
+		p.InMaintenance = p.Survivor
 	}
 
-	const describe = "kubectl describe pod shows why they don't start"
-	if down == "" {
-		c.Summary += ": their server is back, but they haven't become ready."
-		return c.Do(describe)
-	}
-	for _, name := range s.maintenance {
-		if !slices.Contains(s.outage.Down, name) {
-			c.Summary += fmt.Sprintf(": %s is down, and %s is in maintenance.", down, name)
-			return c.Do(endMaintenance(name))
+	end := func(server string) observed.MoveEnd {
+		return observed.MoveEnd{
+			Server: server, Down: slices.Contains(s.outage.Down, server), InMaintenance: slices.Contains(s.maintenance, server),
 		}
 	}
-	c.Summary += fmt.Sprintf(": %s is down, and their replacement pods are not ready.", down)
-	return c.Do(describe)
-}
-
-func (s standpoint) survivorOf(down string) string {
-	if down == s.self {
-		return s.other
+	for _, m := range s.failedMoves {
+		p.Moves = append(p.Moves, observed.FailedMove{
+			Application: m.workload.Ref(), Claim: m.claim, From: end(m.From), To: end(m.To), Finished: m.finished(),
+		})
 	}
-	return s.self
-}
-
-func confirmOff(lost, survivor string) string {
-	return fmt.Sprintf("unplug %s, or check that it has no power. Then, on %s: sudo shimctl node off %[1]s",
-		lost, survivor)
+	return p
 }

@@ -2,6 +2,7 @@ package workloads
 
 import (
 	"context"
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -15,6 +16,7 @@ import (
 	"kineshim/internal/health/appstatus"
 	"kineshim/internal/health/healthcode"
 	pb "kineshim/proto"
+	"kineshim/status/words"
 	"kineshim/workloads/rules"
 )
 
@@ -92,11 +94,11 @@ func TestPinned_AdviceLastsUntilTheRestore(t *testing.T) {
 
 			w.node2.provenOff = true
 			err := w.node1.call(func(ctx context.Context, s Server) error {
-				r, err := s.ConfirmOff(ctx, &pb.ConfirmOffRequest{Node: "node2"})
-				requireCommands(w.t, "from node off", r.GetWarnings(), restoreCommand)
+				_, err := s.ConfirmOff(ctx, &pb.ConfirmOffRequest{Node: "node2"})
 				return err
 			})
 			w.require("node off succeeds", err == nil)
+			requireCommands(w.t, "for node off to print", w.node1.condition(healthcode.PodsPinned, "").Remedy, restoreCommand)
 			advises("after node off", restoreCommand)
 
 			w.bindPrinter("")
@@ -155,20 +157,30 @@ func TestPinned_CommandsDependOnTheBackups(t *testing.T) {
 	fresh, excluded := rules.LocalClaim{Ref: "a/new"}, rules.LocalClaim{Ref: "a/cache", UID: "saved", Excluded: true}
 	s := standpoint{self: "node1", other: "node2",
 		catalog: &Catalog{"saved": {BackupAt: time.Now()}, "empty": {Unused: true}}}
-	steps := func(claims ...rules.LocalClaim) []string {
-		return s.restoreSteps("node2", []rules.PinnedWorkload{{Claims: claims}})
+	// steps has an application for each list of claims.
+	steps := func(applications ...[]rules.LocalClaim) []string {
+		s.outage = rules.Outage{Down: []string{"node2"}}
+		s.survey.pinned = map[string][]rules.PinnedWorkload{}
+		for i, claims := range applications {
+			w := rules.Workload{Namespace: "a", Name: fmt.Sprint(i)}
+			s.outage.Pinned = append(s.outage.Pinned, w)
+			s.survey.pinned["node2"] = append(s.survey.pinned["node2"], rules.PinnedWorkload{Workload: w, Claims: claims})
+		}
+		return words.Say(s.pods()).Get(healthcode.PodsPinned, "").Remedy
 	}
+	type claims = []rules.LocalClaim
 
-	requireCommands(t, "no backups", steps(fresh))
-	requireCommands(t, "all kinds of claims", steps(saved, empty, fresh, excluded),
+	requireCommands(t, "a survivor without a Ready Node", steps(claims{saved}))
+
+	s.ready = []string{"node1"}
+	requireCommands(t, "no backups", steps(claims{fresh}))
+	requireCommands(t, "all kinds of claims", steps(claims{saved, empty, fresh, excluded}),
 		offCommand, "on node1: sudo shimctl volumes release a/cache a/new", restoreCommand)
-
-	separate := []rules.PinnedWorkload{{Claims: []rules.LocalClaim{saved}}, {Claims: []rules.LocalClaim{excluded}}}
-	requireCommands(t, "an application without any backup", s.restoreSteps("node2", separate),
+	requireCommands(t, "an application without any backup", steps(claims{saved}, claims{excluded}),
 		offCommand, restoreCommand)
 
 	s.self, s.other = s.other, s.self
-	requireCommands(t, "on the server without k3s", steps(saved), offCommand, restoreCommand)
+	requireCommands(t, "on the server without k3s", steps(claims{saved}), offCommand, restoreCommand)
 
 	s.survey.pinned = map[string][]rules.PinnedWorkload{"node2": {
 		{Claims: []rules.LocalClaim{saved}},
@@ -178,7 +190,7 @@ func TestPinned_CommandsDependOnTheBackups(t *testing.T) {
 	requireCommands(t, "only some can move", s.stopping(), "on node1: sudo shimctl volumes move a/saved")
 
 	s.catalog = nil
-	requireCommands(t, "unknown backups", steps(fresh), offCommand, restoreCommand)
+	requireCommands(t, "unknown backups", steps(claims{fresh}), offCommand, restoreCommand)
 }
 
 func TestVolumeMove_IsAnOutageOnlyIfItFails(t *testing.T) {
@@ -254,7 +266,7 @@ func TestPinned_OptInIsMentionedWithoutAForecast(t *testing.T) {
 	for value, want := range map[string]bool{"15m": true, "off": false, "": false} {
 		simulate(t, func(w *world) {
 			mentions := func(lines []string) bool {
-				return strings.Contains(strings.Join(lines, "\n"), "automatic recovery")
+				return strings.Contains(strings.Join(lines, "\n"), "automatic")
 			}
 			w.backUpPrinter()
 			w.claims[0].SetAnnotations(map[string]string{rules.RecoverAnnotation: value})

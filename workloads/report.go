@@ -2,7 +2,6 @@ package workloads
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	pb "kineshim/proto"
@@ -12,14 +11,9 @@ import (
 // outcomes are the values of WorkloadForecast.Outcome.
 var outcomes = map[rules.Kind]string{rules.Stateless: "moves", rules.Exclusive: "needs proof", rules.Pinned: "pinned"}
 
-// notes describes what is happening at the moment.
+// notes describes what is known about the other server's machine.
 func (m *Manager) notes() []string {
 	var lines []string
-	for _, c := range m.Conditions() {
-		if c.Fails() {
-			lines = slices.Concat(lines, []string{c.Summary}, c.Details, c.Remedy)
-		}
-	}
 	switch v, in := m.current(); {
 	case in.proof != "":
 		lines = append(lines, fmt.Sprintf("%s is off: %s", m.cfg.Other, in.proof))

@@ -8,6 +8,7 @@ import (
 
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/status/words"
 	"kineshim/workloads/rules"
 )
 
@@ -49,8 +50,8 @@ func TestManager_Schedulable(t *testing.T) {
 			for _, change := range tc.changes {
 				change(&c)
 			}
-			got := w.node1.process.manager.schedulable(&c)
-			if (got.Status == health.OK) != (tc.remedy == "") || !strings.Contains(strings.Join(got.Remedy, ""), tc.remedy) {
+			got := words.SayOne(standpoint{unschedulable: w.node1.process.manager.whyUnschedulable(&c)}.schedulable())
+			if (got.Status == health.OK) != (tc.remedy == "") || !strings.Contains(strings.Join(got.Remedy, "")+got.Escalation.IfStuck, tc.remedy) {
 				w.t.Errorf("%s: %+v", name, got)
 			}
 		}

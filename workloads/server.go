@@ -213,6 +213,5 @@ func (s Server) ConfirmOff(ctx context.Context, in *pb.ConfirmOffRequest) (*pb.C
 	if err == nil && !s.situation().off {
 		err = refuse("the machine of %s has just answered on the network", in.Node)
 	}
-	r.Warnings = s.standpoint().leftDown()
 	return r, err
 }

@@ -9,6 +9,7 @@ import (
 
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/internal/timers"
 	pb "kineshim/proto"
 	"kineshim/workloads/fence"
@@ -88,12 +89,6 @@ func (s standpoint) power() health.Condition {
 	if !s.switchedOff || !s.PeerHeard.IsZero() {
 		return health.Pass(healthcode.ServerSwitchedOff, s.other)
 	}
-	if s.incident.switchedOn {
-		return health.Fail(healthcode.ServerSwitchedOff, s.other, nil).Say("%s was switched on again, and isn't back yet.", s.other).
-			Wait("wait until "+s.other+" has booted", "check the network cable of "+s.other+
-				", and that its BIOS starts it when the power returns", "booting")
-	}
-	return health.Fail(healthcode.ServerSwitchedOff, s.other, nil).Say(
-		"kineshim has switched %s off, and it stays off until you switch it on.", s.other).
-		Do(fmt.Sprintf("on %s: sudo shimctl node on %s", s.self, s.other))
+	return health.Fail(healthcode.ServerSwitchedOff, s.other,
+		observed.PowerCut{By: s.self, SwitchedOn: s.incident.switchedOn})
 }

@@ -1,13 +1,11 @@
 package workloads
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
 	core "k8s.io/api/core/v1"
 
-	"kineshim/internal/health"
 	"kineshim/workloads/rules"
 )
 
@@ -16,8 +14,6 @@ const (
 	// Later, it has a problem of its own. moveBlamedFor is how long that outage's advice is to move back.
 	moveJudgedFor = 2 * surveyEvery
 	moveBlamedFor = 24 * time.Hour
-	// maxFailedMoves keeps their steps within the ten that another member accepts.
-	maxFailedMoves = 3
 )
 
 // VolumeMove is the last run of shimctl volumes move for a claim.
@@ -96,31 +92,4 @@ func (o *observation) judgeMoves(catalog *Catalog, nodes []core.Node) {
 			o.outage.Starting = append(o.outage.Starting, a.Workload)
 		}
 	}
-}
-
-// explainMoves adds the failed moves to the condition PodsPending.
-func (s standpoint) explainMoves(c health.Condition) health.Condition {
-	for _, m := range s.failedMoves[:min(len(s.failedMoves), maxFailedMoves)] {
-		advise := func(purpose, server string) {
-			command := "sudo shimctl volumes move " + m.claim
-			if slices.Contains(s.maintenance, server) {
-				command = "sudo shimctl maintenance end && " + command
-			}
-			if !slices.Contains(s.outage.Down, server) {
-				c = c.Do(fmt.Sprintf("%s, on %s: %s", purpose, server, command))
-			}
-		}
-
-		if m.finished() {
-			c = c.Because(fmt.Sprintf("%s isn't ready after its move to %s: kubectl describe pod shows why",
-				m.workload.Ref(), m.To))
-		} else {
-			c = c.Because(fmt.Sprintf("the move of %s to %s was interrupted; no files are lost", m.workload.Ref(), m.To))
-			advise("to finish the move", m.To)
-		}
-		if m.From != m.To {
-			advise("to go back", m.From)
-		}
-	}
-	return c
 }

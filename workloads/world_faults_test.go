@@ -58,6 +58,8 @@ func (w *world) setDefect(a *app, d defect) {
 // machineFaults are those of one server. The zero value is healthy.
 type machineFaults struct {
 	unplugged, k3sDown, kubeletDown, kineshimStopped bool
+	// unitActivating is what systemd says about k3s.
+	unitActivating bool
 	// These end by themselves.
 	unpluggedUntil, frozenUntil time.Time
 }

@@ -8,6 +8,7 @@ import (
 
 	"kineshim/internal/health"
 	pb "kineshim/proto"
+	"kineshim/status/words"
 )
 
 // call sends one of shimctl's requests, and lets time pass until it returns or times out.
@@ -82,7 +83,7 @@ func (m *machine) conditions() health.Report {
 	manager := m.process.manager
 	m.w.mu.Unlock()
 	defer m.w.mu.Lock()
-	return manager.Conditions()
+	return words.Say(manager.Conditions())
 }
 
 // switchOtherOn is shimctl node on.

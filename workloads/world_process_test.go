@@ -57,6 +57,8 @@ func (m *machine) start() {
 		Addresses:   func() ([]string, error) { return []string{m.address}, nil },
 		Datastore:   fakeDatastore{p: p},
 		Log:         slog.New(slog.DiscardHandler),
+
+		K3sIsStarting: func(context.Context) bool { return locked(p, func() bool { return m.unitActivating }) },
 	})
 	p.manager.sys = system{
 		client: func(id identity.Identity) (*kube.Client, error) {

@@ -1,7 +1,9 @@
 package workloads
 
 import (
+	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"kineshim/internal/health"
@@ -25,6 +27,7 @@ func (w *world) watchReports() {
 			if m.process != nil && !m.frozen() {
 				m.process.collect()
 				m.process.checkRows()
+				m.process.checkAdvice()
 			}
 		}
 	}
@@ -83,6 +86,21 @@ func (p *process) checkRows() {
 			if row.State == appstatus.AppUp && dead {
 				p.w.violate(7, "%s shows %+v, but %s runs nothing", p.name, row, name)
 			}
+		}
+	}
+}
+
+var givingUp = regexp.MustCompile(`on (.*?): sudo shimctl (?:node off|volumes restore --server) (.*)`)
+
+// checkAdvice requires that a command which gives up a server names one, and is for the other one.
+func (p *process) checkAdvice() {
+	for _, step := range p.report.Do() {
+		match := givingUp.FindStringSubmatch(step[max(0, strings.LastIndex(step, " on ")):])
+		if match == nil {
+			continue
+		}
+		if survivor, lost := p.w.machine(match[1]), p.w.machine(match[2]); lost == nil || survivor != lost.other() {
+			p.w.t.Errorf("%s advises: %s", p.name, step)
 		}
 	}
 }

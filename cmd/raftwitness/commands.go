@@ -63,6 +63,7 @@ func (o *options) statusCommand() *cobra.Command {
 	cmd := o.configuredCommand("status", "show what is up in each cluster, and what to do", o.status)
 	cmd.RunE = cli.Action(o.status) // --check has its own meaning here
 	cmd.Flags().BoolVar(&o.Check, "check", false, "fail unless every cluster is healthy")
+	cmd.Flags().BoolVar(&o.wide, "wide", false, "also show an outage's reasons and last resorts")
 	cmd.Flags().StringVar(&o.onlySite, "site", "", "show only the cluster with this `name` or ID, in detail")
 	return cmd
 }

@@ -45,6 +45,8 @@ type options struct {
 	witnessenroll.Options
 	// onlySite limits the status to one cluster.
 	onlySite string
+	// wide keeps the status of an outage from being shortened.
+	wide bool
 }
 
 // load returns the configuration with the flags applied, and its misread values.
@@ -127,7 +129,8 @@ func (o *options) status(cmd *cobra.Command) error {
 		return service.ExplainRoot(err, cmd.CommandPath())
 	}
 	misread.Print(o.Warn)
-	code, err := status(cmd.Context(), cfg, o.onlySite, o.Check, cmd.OutOrStdout())
+	flags := statusOptions{site: o.onlySite, check: o.Check, wide: o.wide}
+	code, err := status(cmd.Context(), cfg, flags, cmd.OutOrStdout())
 	switch {
 	case err != nil:
 		return o.explainService(cmd.Context(), err)

@@ -35,31 +35,38 @@ const (
 	exitNotServing = 4
 )
 
-// status prints the state of each of the running witness's clusters, and returns the exit code. With
-// check, that is 0 only if all of them are healthy. site, unless it is "", selects one cluster.
-func status(ctx context.Context, cfg config.Witness, site string, check bool, stdout io.Writer) (int, error) {
+// statusOptions are the flags of status.
+type statusOptions struct {
+	// site, unless it is "", selects one cluster.
+	site string
+	// With check, the exit code is 0 only if all clusters are healthy.
+	check, wide bool
+}
+
+// status prints the state of each of the running witness's clusters, and returns the exit code.
+func status(ctx context.Context, cfg config.Witness, o statusOptions, stdout io.Writer) (int, error) {
 	v, err := askWitness(ctx, cfg)
 	if err != nil {
 		return 1, fmt.Errorf("query the witness on this machine: %w", err)
 	}
-	if check && len(v.Clusters) == 0 {
+	if o.check && len(v.Clusters) == 0 {
 		return 1, errors.New("this witness is in no cluster: see raftwitness join --help")
 	}
-	if site != "" {
-		if v, err = selectCluster(v, site); err != nil {
+	if o.site != "" {
+		if v, err = selectCluster(v, o.site); err != nil {
 			return 1, err
 		}
 	}
 
 	code := 0
 	for _, c := range v.Clusters {
-		code = max(code, exitCodeFor(c, check))
+		code = max(code, exitCodeFor(c, o.check))
 	}
 
 	if len(v.Sites) > 0 {
 		return code, printSites(v.Sites, stdout)
 	}
-	return code, printClusters(v.Clusters, stdout)
+	return code, printClusters(v.Clusters, o.wide, stdout)
 }
 
 func selectCluster(v statuspage.View, site string) (statuspage.View, error) {
@@ -89,8 +96,8 @@ func printSites(all []statuspage.Site, stdout io.Writer) error {
 	return table.Flush()
 }
 
-func printClusters(all []statuspage.Cluster, stdout io.Writer) error {
-	var t terminal.Text
+func printClusters(all []statuspage.Cluster, wide bool, stdout io.Writer) error {
+	t := terminal.Text{Wide: wide}
 	t.Columns, _ = termsafe.Size(stdout)
 	now := time.Now()
 

@@ -48,17 +48,17 @@ func TestStatus_ShowsEachClusterAndWorstExitCode(t *testing.T) {
 	} {
 		view.Clusters = append(view.Clusters, c.add)
 		var out bytes.Buffer
-		if code, err := status(t.Context(), cfg, "", false, &out); code != c.code || err != nil ||
+		if code, err := status(t.Context(), cfg, statusOptions{wide: true}, &out); code != c.code || err != nil ||
 			!strings.Contains(out.String(), "cluster "+c.add.ID+"\n"+c.add.Overview.Headline) {
 			t.Errorf("%d, %v, want %d:\n%s", code, err, c.code, &out)
 		}
 	}
 	cfg.HTTPListen = "LOCALHOST:" + port // a name that the page doesn't know
-	if code, err := status(t.Context(), cfg, "", false, &bytes.Buffer{}); code != exitNotServing || err != nil {
+	if code, err := status(t.Context(), cfg, statusOptions{wide: true}, &bytes.Buffer{}); code != exitNotServing || err != nil {
 		t.Errorf("by name: %d, %v", code, err)
 	}
 	for want, listen := range map[string]string{"set http_listen": "", "is it running?": "127.0.0.1:1"} {
-		if _, err := status(t.Context(), config.Witness{HTTPListen: listen}, "", false, &bytes.Buffer{}); err == nil ||
+		if _, err := status(t.Context(), config.Witness{HTTPListen: listen}, statusOptions{wide: true}, &bytes.Buffer{}); err == nil ||
 			!strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", listen, err, want)
 		}
@@ -66,7 +66,7 @@ func TestStatus_ShowsEachClusterAndWorstExitCode(t *testing.T) {
 	refusing := httptest.NewServer(http.NotFoundHandler())
 	defer refusing.Close()
 	if code, err := status(t.Context(), config.Witness{HTTPListen: strings.TrimPrefix(refusing.URL, "http://")},
-		"", false, &bytes.Buffer{}); code != 1 || err == nil {
+		statusOptions{wide: true}, &bytes.Buffer{}); code != 1 || err == nil {
 		t.Errorf("%d, %v", code, err)
 	}
 }
@@ -77,7 +77,7 @@ func TestStatus_CheckFailsForEachProblem(t *testing.T) {
 	s := httptest.NewServer(page.Handler(t.Context()))
 	defer s.Close()
 	cfg := config.Witness{HTTPListen: s.Listener.Addr().String()}
-	if _, err := status(t.Context(), cfg, "", true, &bytes.Buffer{}); err == nil {
+	if _, err := status(t.Context(), cfg, statusOptions{check: true}, &bytes.Buffer{}); err == nil {
 		t.Error("a witness without a cluster passes")
 	}
 	for _, check := range healthcode.Checks {
@@ -85,7 +85,7 @@ func TestStatus_CheckFailsForEachProblem(t *testing.T) {
 		c.Show(healthtest.Report(check), overview.Facts{})
 		view.Clusters = []statuspage.Cluster{c}
 		var out bytes.Buffer
-		code, err := status(t.Context(), cfg, "", true, &out)
+		code, err := status(t.Context(), cfg, statusOptions{check: true, wide: true}, &out)
 		if err != nil || (code == 0) != (check.Impact == health.Notice) {
 			t.Errorf("%s: exit code %d, %v", check.Code, code, err)
 		}

@@ -48,7 +48,8 @@ func TestConditions_EveryCodeOnEverySurface(t *testing.T) {
 			}
 			all := []string{code, healthtest.Detail, healthtest.Remedy}
 			surfaces := map[string]surface{
-				"shimctl status":      {shimctl.Invoke(t, node, "", "status").Stdout, all},
+				"shimctl status":      {shimctl.Invoke(t, node, "", "status", "--wide").Stdout, all},
+				"its short form":      {shimctl.Invoke(t, node, "", "status").Stdout, []string{code, healthtest.Remedy}},
 				"its JSON":            {shimctl.Invoke(t, node, "", "status", "-o", "json").Stdout, all},
 				"the pages":           {fmt.Sprint(page.Overview), all},
 				"a server's metrics":  {failingGauges(serverMetrics(report)), []string{gauge}},

@@ -95,14 +95,7 @@ func TestHelp_FitsOneScreen(t *testing.T) {
 func TestHelp_ExamplesParse(t *testing.T) {
 	for line := range strings.Lines(newRoot(command.NewApp(nil, nil, nil)).Example) {
 		example, _, _ := strings.Cut(strings.TrimSpace(line), "   ")
-		cmd, args, err := newRoot(command.NewApp(nil, nil, nil)).Find(strings.Fields(example)[1:])
-		if err != nil {
-			t.Fatalf("%s: %v", example, err)
-		}
-		if err := cmd.ParseFlags(args); err != nil {
-			t.Errorf("%s: %v", example, err)
-		}
-		if err := cmd.ValidateArgs(cmd.Flags().Args()); err != nil {
+		if err := parseCommand(strings.Fields(example)[1:]); err != nil {
 			t.Errorf("%s: %v", example, err)
 		}
 	}

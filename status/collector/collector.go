@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"kineshim/internal/health"
-	"kineshim/internal/health/appstatus"
 	"kineshim/internal/health/healthcode"
 	"kineshim/internal/health/observed"
 	"kineshim/status/words"
@@ -60,7 +59,7 @@ type aging struct {
 func (col *Collector) Collect(now time.Time, own []health.Condition, members []Member) health.Report {
 	col.mu.Lock()
 	defer col.mu.Unlock()
-	r := col.complete(words.Say(own), members)
+	r := words.Say(col.complete(own, members))
 	markSymptoms(r, col.Self, members)
 	outage := r.Get(health.DatastoreUnavailable, "").Fails()
 	for i := range r {
@@ -78,8 +77,6 @@ func (col *Collector) Collect(now time.Time, own []health.Condition, members []M
 		case c.Get(healthcode.SiteUnreachable): // the unreachable servers are its effect, not its cause
 		case c.Fails() && (c.Code == health.DatastoreUnavailable || c.Code == health.FailoverNotArmed):
 			r[i] = explain(r, c)
-		case c.Fails() && c.Code == healthcode.PodsPinned:
-			r[i] = appstatus.ExplainRecoveries(r, c)
 		}
 	}
 	slices.SortStableFunc(r, func(a, b health.Condition) int { return cmp.Compare(b.Impact.Rank(), a.Impact.Rank()) })

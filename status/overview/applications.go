@@ -38,11 +38,32 @@ func (v view) running() Cell {
 	return Cell{Good, a.Summary()}
 }
 
+// Plans returns only the applications' plans, with all of their steps.
+func Plans(r health.Report) []Plan { return plansOf(r, lines{}) }
+
+func plansOf(r health.Report, said lines) (all []Plan) {
+	plans := appstatus.Plans(r)
+	for _, p := range plans {
+		plan := Plan{State: Bad, Applications: p.Applications, Fate: p.Fate, Do: said.fresh(p.Do...)}
+		if p.Waiting {
+			plan.State = Warn
+		}
+		all = append(all, plan)
+	}
+
+	// Only now, because one plan's fallback may be another's step.
+	for i, p := range plans {
+		all[i].Fallbacks = said.fresh(p.Fallbacks...)
+	}
+	return all
+}
+
 func (v view) application(a appstatus.Application) Application {
 	row := Application{Name: a.Name, Health: Cell{Warn, string(a.State)}, On: a.On, IfLost: unused}
 	switch {
 	case a.State == appstatus.AppDown:
 		row.Health.State = Bad
+		row.IfLost = Cell{Bad, a.Plan}
 	case a.State == appstatus.AppUnknown || !v.works():
 		row.Health = unknown
 	case a.State == appstatus.AppUp:

@@ -5,12 +5,13 @@ import (
 	"slices"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/appstatus"
 	"kineshim/internal/health/healthcode"
 	"kineshim/status/words"
 )
 
 // causes groups the failing conditions by root cause. The report's order puts the worst first.
-func (v view) causes() (problems, notices []Cause) {
+func (v view) causes(said lines) (problems, notices []Cause) {
 	var roots health.Report
 	groups := map[string]health.Report{}
 	for _, c := range v.Where(health.Condition.Fails) {
@@ -22,11 +23,10 @@ func (v view) causes() (problems, notices []Cause) {
 	}
 	carrierFirst(roots, groups)
 
-	said := lines{}
 	for _, root := range roots {
 		group := groups[root.Key()]
 		cause := describe(root, group, said)
-		cause.Do = said.fresh(v.steps(root, group)...)
+		cause.Do, cause.Fallbacks = splitSteps(group, said.fresh(v.steps(root, group)...))
 		if group[0].Impact == health.Notice {
 			notices = append(notices, cause)
 		} else {
@@ -95,6 +95,13 @@ func (v view) parents(c health.Condition) (all health.Report) {
 	return all
 }
 
+// mayObstruct is true for what keeps a server from serving, or from running pods.
+func mayObstruct(c health.Condition) bool {
+	check := healthcode.Lookup(c.Code)
+	isAboutPods := check.Alarm == healthcode.Lookup(healthcode.PodsPending).Alarm
+	return c.Impact != health.Notice && (check.Explains || isAboutPods || c.Code == healthcode.AddressNotHeld)
+}
+
 // describe returns a cause without its steps.
 func describe(root health.Condition, group health.Report, said lines) Cause {
 	cause := Cause{State: Warn, Summary: sentence(root), Details: said.fresh(root.Details...), Codes: group.Keys()}
@@ -104,6 +111,7 @@ func describe(root health.Condition, group health.Report, said lines) Cause {
 	case worst == health.Notice:
 		cause.State = Unused
 	}
+	cause.MayObstruct = slices.ContainsFunc(group, mayObstruct)
 	said.fresh(cause.Summary)
 	for _, c := range group {
 		switch {
@@ -134,16 +142,10 @@ func (v view) steps(root health.Condition, group health.Report) []string {
 	}
 
 	var first, repairs, last []string
-	for _, c := range group.Problems() {
+	for _, c := range slices.DeleteFunc(group.Problems(), appstatus.HasPlan) {
 		switch c.Code {
-		case healthcode.AddressWithoutNode, healthcode.PodsWaiting:
+		case healthcode.AddressWithoutNode:
 			first = append(first, c.Remedy...)
-		case healthcode.PodsPinned:
-			if root.Code == healthcode.MemberUnreachable { // its last step, to replace the server, follows the restore
-				first = append(first, c.Remedy...)
-			} else {
-				last = append(last, c.Remedy...)
-			}
 		case healthcode.MemberUnreachable:
 			repairs = append(repairs, c.Remedy...)
 		case healthcode.NodeNotReady, healthcode.TakeoverBlocked: // the root's remedy covers them
@@ -152,7 +154,10 @@ func (v view) steps(root health.Condition, group health.Report) []string {
 		}
 	}
 
-	all := slices.Concat(first, root.Remedy, repairs)
+	if !appstatus.HasPlan(root) {
+		first = append(first, root.Remedy...)
+	}
+	all := slices.Concat(first, repairs)
 	if plan := group.Get(health.DatastoreUnavailable, "").Remedy; len(plan) > 0 {
 		// An outage's plan has the steps of all its causes, and its order matters.
 		isInPlan := func(step string) bool { return slices.Contains(plan, step) }
@@ -165,6 +170,26 @@ func (v view) steps(root health.Condition, group health.Report) []string {
 		}
 	}
 	return append(all, last...)
+}
+
+// splitSteps sets the fallbacks apart, unless no other step is left. A step that any of the conditions
+// needs is none.
+func splitSteps(group health.Report, steps []string) (do, fallbacks []string) {
+	for _, step := range steps {
+		isNeeded := slices.ContainsFunc(group, func(c health.Condition) bool {
+			return slices.Contains(c.Steps(), step)
+		})
+		if isNeeded {
+			do = append(do, step)
+		} else {
+			fallbacks = append(fallbacks, step)
+		}
+	}
+
+	if len(do) == 0 {
+		return fallbacks, nil
+	}
+	return do, fallbacks
 }
 
 // lines are those that the overview already has.

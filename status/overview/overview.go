@@ -58,7 +58,9 @@ func New(r health.Report, f Facts) Overview {
 		State: v.state(), Headline: v.headline(), Age: v.age(),
 		Running: v.running(), Failover: v.failover(), Backup: v.backup(), Alarms: v.alarms(),
 	}
-	o.Causes, o.Notices = v.causes()
+	said := lines{}
+	o.Causes, o.Notices = v.causes(said)
+	o.Plans = plansOf(r, said)
 	o.Updates = v.updates()
 	o.Details = v.details()
 	for _, m := range f.Members {

@@ -126,7 +126,7 @@ func checkSummary(check implies, r health.Report, o Overview) {
 func checkCauses(check implies, r health.Report, o Overview) {
 	count := map[string]int{}
 	for _, c := range slices.Concat(o.Causes, o.Notices) {
-		for _, line := range slices.Concat([]string{c.Summary}, c.Do, c.Consequences, c.Details, c.Codes) {
+		for _, line := range slices.Concat([]string{c.Summary}, c.Do, c.Fallbacks, c.Consequences, c.Details, c.Codes) {
 			count[line]++
 			check("no line is repeated", true, count[line] == 1)
 		}

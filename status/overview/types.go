@@ -40,6 +40,8 @@ type Overview struct {
 	// Causes are the problems, worst first. Notices leave the cluster healthy.
 	Causes  []Cause `json:"causes"`
 	Notices []Cause `json:"notices"`
+	// Plans say what happens to the applications that are down. They follow the causes.
+	Plans []Plan `json:"plans"`
 
 	// Running sums up the applications, and Backup the backups. Failover names the primary, and says
 	// whether automatic failover is armed.
@@ -64,13 +66,29 @@ type Overview struct {
 type Cause struct {
 	State   State  `json:"state"`
 	Summary string `json:"summary"`
-	// Do has the most useful step first.
+	// MayObstruct means that it may prolong an outage that it isn't known to cause.
+	MayObstruct bool `json:"mayObstruct"`
+	// Do has the most useful step first. Fallbacks are last resorts and further diagnosis, for when those
+	// don't help.
 	Do           []string `json:"do"`
+	Fallbacks    []string `json:"fallbacks"`
 	Consequences []string `json:"consequences"`
 	// Details may have raw errors.
 	Details []string `json:"details"`
 	// Codes are the keys of its conditions, for the troubleshooting guide.
 	Codes []string `json:"codes"`
+}
+
+// Plan is about applications that are down, and have the same fate. No step is in two plans or causes.
+type Plan struct {
+	// State is Warn if they return by themselves, and otherwise Bad.
+	State        State    `json:"state"`
+	Applications []string `json:"applications"`
+	// Fate is a few words, such as "recovering, 40%".
+	Fate string `json:"fate"`
+	// Do and Fallbacks are as in a Cause.
+	Do        []string `json:"do"`
+	Fallbacks []string `json:"fallbacks"`
 }
 
 // Outcome is what happens if a machine is lost now.
@@ -102,7 +120,7 @@ type Application struct {
 	Health Cell `json:"health"`
 	// On are the machines that run it.
 	On []string `json:"on"`
-	// IfLost is Good if it recovers automatically from the loss of its server.
+	// IfLost is Good if it recovers automatically from the loss of its server. While it is down, it has its fate.
 	IfLost  Cell     `json:"ifLost"`
 	Volumes []Volume `json:"volumes"`
 }

@@ -3,8 +3,11 @@ package words
 import "kineshim/internal/health/healthcode"
 
 var podsWords = table{
-	entries:   podsEntries,
-	sentences: []sentence{},
+	entries: podsEntries,
+	sentences: []sentence{
+		on(noKubernetes), on(unreadyNode), on(maintenance), on(unschedulable), on(addressOnUnreadyNode), on(powerCut),
+		on(singleCopies), on(startingPods), on(waitingPods), on(pendingPods), inReport(pinnedPods),
+	},
 }
 
 var podsEntries = entries{
@@ -34,8 +37,8 @@ var podsEntries = entries{
 	},
 	healthcode.PodsPinned: {
 		Meaning: "An application can only run on a server that is down, for example because of a local volume.",
-		Remedy: "Bring the server back, which loses nothing. If it is lost, follow the `do:` lines: on the other " +
-			"server, `sudo shimctl node off NAME`, and then `sudo shimctl volumes restore --server NAME`.",
+		Remedy: "Bring the server back, which loses nothing. If it is lost, follow each application's " +
+			"[plan](emergency.md#applications-are-still-down), which `sudo shimctl workloads` shows.",
 	},
 	healthcode.ServerSwitchedOff: {
 		Meaning: "kineshim has [cut a silent server's power](../set-up/fencing.md), and it stays off.",

@@ -43,13 +43,18 @@ type entries map[health.Code]struct{ Meaning, Remedy string }
 // sentence words the conditions whose parameters have one type.
 type sentence struct {
 	params reflect.Type
-	say    func(c health.Condition, params any) health.Condition
+	say    func(c health.Condition, params any, r health.Report) health.Condition
 }
 
 // on returns the sentence for parameters of type P.
 func on[P any](say func(health.Condition, P) health.Condition) sentence {
-	return sentence{reflect.TypeFor[P](), func(c health.Condition, params any) health.Condition {
-		return say(c, params.(P))
+	return inReport(func(c health.Condition, params P, _ health.Report) health.Condition { return say(c, params) })
+}
+
+// inReport is on for a sentence that depends on other conditions. Those may lack their own sentences.
+func inReport[P any](say func(health.Condition, P, health.Report) health.Condition) sentence {
+	return sentence{reflect.TypeFor[P](), func(c health.Condition, params any, r health.Report) health.Condition {
+		return say(c, params.(P), r)
 	}}
 }
 
@@ -71,13 +76,15 @@ func init() {
 func Say(r health.Report) health.Report {
 	r = slices.Clone(r)
 	for i, c := range r {
-		r[i] = SayOne(c)
+		r[i] = sayIn(r, c)
 	}
 	return r
 }
 
 // SayOne is Say for one condition.
-func SayOne(c health.Condition) health.Condition {
+func SayOne(c health.Condition) health.Condition { return sayIn(nil, c) }
+
+func sayIn(r health.Report, c health.Condition) health.Condition {
 	params := c.Params
 	if params == nil {
 		return c
@@ -88,5 +95,5 @@ func SayOne(c health.Condition) health.Condition {
 	if !known { // a test excludes that for package observed, but a report must never crash its member
 		return c.Say("%s: %+v", c.Key(), params)
 	}
-	return s.say(c, params)
+	return s.say(c, params, r)
 }

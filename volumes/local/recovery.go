@@ -52,12 +52,13 @@ func (s *Session) updateForecast(ctx context.Context) {
 	}
 }
 
-func (s *Session) openForRecovery(ctx context.Context) (recovery.Destination, error) {
+func (s *Session) openForRecovery(ctx context.Context, downloaded func(bytes int64)) (recovery.Destination, error) {
 	stored, err := s.OpenStored(ctx, &backupflags.Destination{})
 	if err != nil {
 		return recovery.Destination{}, err
 	}
 
+	stored.Downloaded = downloaded
 	x := stored.Extractor()
 	x.Out = s.Stderr // the unit's standard output is discarded
 	return recovery.Destination{Extractor: x, Backups: stored.All, Close: stored.Close}, nil

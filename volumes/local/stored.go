@@ -17,6 +17,8 @@ import (
 type Stored struct {
 	*restic.Repository
 	All []volumes.Backup
+	// Downloaded, if set, gets the bytes of the current extraction so far.
+	Downloaded func(bytes int64)
 
 	machine Machine
 }
@@ -67,6 +69,10 @@ func (s Stored) Extractor() restore.Extractor {
 }
 
 func (s Stored) extract(ctx context.Context, b volumes.Backup, dir string) error {
+	if s.Downloaded != nil {
+		return s.Of(b.Cluster).Restore(ctx, b.ID, dir, s.Downloaded)
+	}
+
 	show := s.machine.NewProgress("downloading")
 	defer show.Clear()
 	return s.Of(b.Cluster).Restore(ctx, b.ID, dir, show.BytesSoFar)

@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -11,7 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/volumes"
 	"kineshim/workloads/rules"
 )
@@ -229,8 +230,8 @@ func TestRecovered_NamesOnlyASiblingThatStaysBehind(t *testing.T) {
 		known := volumes.Catalog{"data": {Source: volumes.Source{Server: "node2"},
 			Origin: volumes.Origin{At: time.Now(), LastAlive: lostAt}}}
 
-		got := recovered("node2", f.volumes, known, *f)
-		if strings.HasSuffix(got.Remedy[0], ": shop/media") != c.named || len(healthcode.Cases(got)) != 1 {
+		got := recovered("node2", f.volumes, known, *f).Params.(observed.RecoveredVolumes)
+		if slices.Equal(got.LeftBehind, []string{"shop/media"}) != c.named || len(got.Claims) != 1 {
 			t.Errorf("%s: got %+v; want one case, and shop/media named: %t", name, got, c.named)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"kineshim/internal/timers"
@@ -33,8 +34,10 @@ type attempt struct {
 	bytes int64
 	// items are those of its plan, once it has one. Recoverer.mu guards them.
 	items restore.Application
-	// extracted means that it has begun an extraction, and broke that one has failed.
-	extracted, broke bool
+
+	extractionStarted, extractionFailed bool
+	// finishedBytes is the size of the claims that are extracted, and currentBytes the download of the next one.
+	finishedBytes, currentBytes atomic.Int64
 }
 
 // observing returns an Extractor that records its use in the attempt.
@@ -42,17 +45,25 @@ func (a *attempt) observing(x restore.Extractor) restore.Extractor {
 	extract := x.Extract
 	x.Extract = func(ctx context.Context, b volumes.Backup, dir string) error {
 		err := extract(ctx, b, dir)
-		a.extracted, a.broke = true, err != nil
+		a.extractionStarted, a.extractionFailed = true, err != nil
+		a.currentBytes.Store(0)
+		a.finishedBytes.Add(b.Bytes)
 		return err
 	}
 	return x
+}
+
+// percent compares the download with the size of the files, so it lags behind for files that compress well.
+func (a *attempt) percent() int {
+	done := a.finishedBytes.Load() + a.currentBytes.Load()
+	return int(min(99, 100*done/max(1, a.bytes)))
 }
 
 // wasted reports whether the attempt has downloaded files that the next one may have to download
 // again.
 func (a *attempt) wasted(err error) bool {
 	abandoned := errors.Is(err, restore.ErrCalledOff) || errors.Is(err, restore.ErrSourceAlive)
-	return a.broke || (a.extracted && abandoned)
+	return a.extractionFailed || (a.extractionStarted && abandoned)
 }
 
 // failure is the outcome of an application's last attempt.
@@ -102,17 +113,6 @@ func (r *Recoverer) isGathering() bool { return !r.began.IsZero() && time.Since(
 // settled leaves out the claims that an attempt may be changing. It requires mu.
 func (r *Recoverer) settled(all []volumes.Volume) []volumes.Volume {
 	return slices.DeleteFunc(slices.Clone(all), r.isAttempted)
-}
-
-// arriving returns the workloads that are being recovered, or just have been. It requires mu.
-func (r *Recoverer) arriving() (workloads []string) {
-	if time.Since(r.ranAt) < daemonLag {
-		workloads = slices.Clone(r.restored)
-	}
-	for _, a := range r.running {
-		workloads = append(workloads, a.Workloads...)
-	}
-	return workloads
 }
 
 // Run recovers the applications that are due, the smallest first, and continues after one has

@@ -26,6 +26,7 @@ import (
 
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	pb "kineshim/proto"
 	"kineshim/volumes"
 	"kineshim/volumes/restore"
@@ -63,7 +64,7 @@ func newStage(t *testing.T) *stage {
 		v := &s.volumes[i]
 		v.PVC.Namespace, v.PVC.Name, v.PVC.UID, v.PVC.Spec.VolumeName = v.Namespace, v.Name, types.UID(v.UID), v.Name
 		v.PV = localPV(v.PVC, filepath.Join(storage, v.Name))
-		s.catalog[v.UID].Last.Bytes = int64(i + 1)
+		s.catalog[v.UID].Last.Bytes = int64(100 * (i + 1))
 	}
 
 	client, err := kube.New(&rest.Config{Host: "http://kubernetes.invalid", Transport: s})
@@ -129,12 +130,13 @@ func (s *stage) Range(_ context.Context, r *etcdserverpb.RangeRequest, _ ...grpc
 	return response, nil
 }
 
-func (s *stage) open(context.Context) (Destination, error) {
+func (s *stage) open(_ context.Context, downloaded func(int64)) (Destination, error) {
 	s.note("")
 	d := Destination{Backups: s.lastBackups(candidate{claims: s.volumes}), Close: func() error { return nil },
 		Out: io.Discard,
 		Extract: func(ctx context.Context, b volumes.Backup, _ string) error {
 			s.note(b.Name)
+			downloaded(b.Bytes * 2 / 5)
 			return s.extract(ctx, b.Name)
 		}}
 	return d, s.openErr
@@ -253,11 +255,15 @@ func TestRecoverer_ReportsWhatIsDoneDuringALargeDownload(t *testing.T) {
 		for _, c := range conditions {
 			byCode[c.Code] = c
 		}
-		if got := byCode[healthcode.VolumeRecovered].Details; len(got) != 1 || !strings.HasPrefix(got[0], "shop/data ") {
-			t.Errorf("the recovered claims are %q; want shop/data", got)
+		got, _ := byCode[healthcode.VolumeRecovered].Params.(observed.RecoveredVolumes)
+		if len(got.Claims) != 1 || got.Claims[0].Ref != "shop/data" {
+			t.Errorf("the recovered claims are %+v; want shop/data", got.Claims)
 		}
-		if got := byCode[healthcode.VolumeRecoveryUnready]; got.Status != health.OK || len(got.Get(healthcode.Recoveries)) == 0 {
-			t.Errorf("the forecast is %+v; want the recovery of shop/web", got)
+
+		forecast := byCode[healthcode.VolumeRecoveryUnready]
+		isUnderWay := func(r healthcode.Recovery) bool { return r.Running && r.Percent == 40 }
+		if forecast.Status != health.OK || !slices.ContainsFunc(forecast.Get(healthcode.Recoveries), isUnderWay) {
+			t.Errorf("the forecast is %s, with %+v; want a recovery at 40%%", forecast.Status, forecast.Get(healthcode.Recoveries))
 		}
 	})
 }

@@ -9,6 +9,7 @@ import (
 
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/volumes"
 	"kineshim/workloads/rules"
 )
@@ -50,10 +51,9 @@ func (r *Recoverer) lapsed(f facts, all []prospect, report health.Report, foreca
 		return l.lasted < lapseAfter && !isUntimed
 	})
 	if len(overdue) == 0 || !isOrdinary {
-		return health.Unsure(healthcode.VolumeRecoveryLapsed, "", nil).Say(
-			"An obstacle is recent, or is due to an outage, planned work or a failing backup.")
+		return health.Unsure(healthcode.VolumeRecoveryLapsed, "", observed.ExcusedObstacle{})
 	}
-	return describeLapses(r.Restorer.Host.Server, overdue)
+	return r.describeLapses(f, overdue)
 }
 
 // lapses returns one for each application that has an obstacle. Each replica of a StatefulSet is a
@@ -79,20 +79,20 @@ func (f facts) lapses(all []prospect, report health.Report) (lapses []lapse) {
 
 // describeLapses lists the newest first: a message has limited space, and must name the application
 // that it is sent for.
-func describeLapses(server string, overdue []lapse) health.Condition {
+func (r *Recoverer) describeLapses(f facts, overdue []lapse) health.Condition {
 	slices.SortStableFunc(overdue, func(a, b lapse) int { return cmp.Compare(a.lasted, b.lasted) })
 
-	c := health.Fail(healthcode.VolumeRecoveryLapsed, "", nil).Say(
-		"For an hour, %s has been unable to recover an application automatically.", server).Do(remedy)
+	p := r.describeForecast(f, nil, nil)
+	var recoveries []healthcode.Recovery
 	for _, l := range overdue {
 		if l.application == wholeForecast {
-			c = c.Because(l.obstacle)
+			p.Error = l.obstacle
 			continue
 		}
-		c = c.Because(l.application + ": " + l.obstacle)
-		c = c.Add(healthcode.Recoveries, healthcode.Recovery{Application: l.application, Obstacle: l.obstacle})
+		p.Obstacles = append(p.Obstacles, observed.RecoveryObstacle{Application: l.application, Reason: l.obstacle})
+		recoveries = append(recoveries, healthcode.Recovery{Application: l.application, Obstacle: l.obstacle})
 	}
-	return c
+	return health.Fail(healthcode.VolumeRecoveryLapsed, "", p).With(healthcode.Recoveries, recoveries)
 }
 
 // isOrdinary reports whether both servers are known to be up, without a pause or maintenance. At any

@@ -22,6 +22,7 @@ import (
 	"kineshim/status/collector"
 	"kineshim/status/healthtest"
 	"kineshim/status/hostreport"
+	"kineshim/status/words"
 )
 
 // alarmedSite adds the rest of an alarm's way on node2: the daemon's store and collector, the notifier, and a
@@ -102,7 +103,7 @@ func (s *alarmedSite) pass(minutes int) []alarm.Message {
 		if !s.stopped {
 			all, _ := s.watch()
 			_, err := s.store.Submit(s.t.Context(), &pb.SubmitConditionsRequest{
-				Conditions: pb.Conditions(all.Sanitized()), ValidMs: (5 * time.Minute).Milliseconds(),
+				Conditions: pb.Conditions(words.Say(all).Sanitized()), ValidMs: (5 * time.Minute).Milliseconds(),
 			})
 			s.check(err)
 		}

@@ -55,7 +55,7 @@ func (r *Recoverer) foresee(ctx context.Context, f facts, candidates []candidate
 	hasSwitch bool) (all []prospect, _ error) {
 	// By the time that a recovery may begin, a power switch has had its chance.
 	proven := slices.Clone(candidates)
-	if !f.silentFor(After) {
+	if !f.silentFor(healthcode.RecoveryAfter) {
 		if err := r.assumeProof(ctx, f, proven); err != nil {
 			return nil, err
 		}

@@ -11,6 +11,7 @@ import (
 
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
 	"kineshim/volumes"
 )
 
@@ -59,7 +60,7 @@ func TestWatch_CountsThePowerSwitchOnlyForAnExclusivePod(t *testing.T) {
 	s.hasSwitch = true
 	s.lose(time.Minute)
 	s.expectForecast("before the cut", "", false)
-	s.lose(After)
+	s.lose(healthcode.RecoveryAfter)
 	s.expectForecast("after a failed cut", waits, false)
 	s.off = true
 	s.expectForecast("after the cut", "", true)
@@ -72,7 +73,7 @@ func TestWatch_CountsTheKubeletsThreshold(t *testing.T) {
 	s.gcPercent = 1 // any disk is that full
 	s.expectForecast("above the threshold", "its kubelet may delete the image", false)
 
-	s.lose(After)
+	s.lose(healthcode.RecoveryAfter)
 	s.expectForecast("after a loss, when an attempt costs nothing", "", true)
 }
 
@@ -149,22 +150,25 @@ func TestRecovered_KeepsTheLatestInALongList(t *testing.T) {
 		known[v.UID] = volumes.Entry{Source: volumes.Source{Server: "node2"}, Origin: volumes.Origin{At: at, LastAlive: at}}
 	}
 
-	submitted := health.Report{recovered("node2", all, known, facts{})}.Sanitized()
-	if got := healthcode.Cases(submitted[0])[0]; !strings.HasPrefix(got, "shop/data29 ") {
-		t.Errorf("the first case is %q, want the latest recovery", got)
+	if got := recovered("node2", all, known, facts{}).Params.(observed.RecoveredVolumes).Claims[0]; got.Ref != "shop/data29" {
+		t.Errorf("the first claim is %+v, want the latest recovery", got)
 	}
+}
+
+// obstaclesIn returns none for a forecast that passes.
+func obstaclesIn(forecast health.Condition) []observed.RecoveryObstacle {
+	p, _ := forecast.Params.(observed.RecoveryForecast)
+	return p.Obstacles
 }
 
 func TestWatch_PromisesARecoveryDespiteARemark(t *testing.T) {
 	s := newSite(t, "wiki")
 	r := s.recoverer()
-	r.addToForecast(facts{}, candidate{
-		Workloads: []string{"shop/wiki"}, remarks: []string{"one", "two"},
-	})
+	got := r.forecastOf(facts{}, []prospect{{Workloads: []string{"shop/wiki"}, remarks: []string{"one", "two"}}})
 
 	want := []healthcode.Recovery{{Application: "shop/wiki", Remark: "one; two"}}
-	if got := r.forecast; !slices.Equal(got.Get(healthcode.Recoveries), want) || len(got.Details) > 0 {
-		t.Errorf("the forecast is %+v, want %v without details", got, want)
+	if !slices.Equal(got.Get(healthcode.Recoveries), want) || got.Fails() {
+		t.Errorf("the forecast is %+v, want %v without an obstacle", got, want)
 	}
 }
 
@@ -172,9 +176,9 @@ func TestWatch_SaysWhenAFailedAttemptIsRepeated(t *testing.T) {
 	c := recoverable().candidates()[0]
 	for delay, want := range map[time.Duration]string{firstRetry: "a minute", lastRetry: "60 minutes"} {
 		r := Recoverer{failures: map[string]failure{c.String(): {err: errors.New("no NAS"), delay: delay}}}
-		r.addToForecast(facts{}, c)
+		forecast := r.forecastOf(facts{}, []prospect{{candidate: c}})
 
-		if got := r.forecast.Details[0]; !strings.HasSuffix(got, "(retrying within "+want+"): no NAS") {
+		if got := obstaclesIn(forecast)[0].Reason; !strings.HasSuffix(got, "(retrying within "+want+"): no NAS") {
 			t.Errorf("the forecast is %q, want a retry within %s", got, want)
 		}
 	}
@@ -189,9 +193,9 @@ func TestWatch_NamesARefusedApplicationOnce(t *testing.T) {
 	s.maintenance = "node2" // only the restore's plan sees this
 	all, err := r.judge(t.Context(), f)
 	s.check(err)
-	r.addToForecast(f, all[0])
+	forecast := r.forecastOf(f, []prospect{{candidate: all[0]}})
 
-	if got := r.forecast.Details[0]; !strings.HasPrefix(got, "shop/wiki: pod shop/wiki-0 can't start on node2") {
-		t.Errorf("the forecast is %q, want the application and then its pod", got)
+	if got := obstaclesIn(forecast)[0].Reason; !strings.HasPrefix(got, "pod shop/wiki-0 can't start on node2") {
+		t.Errorf("the forecast is %q, want it to begin with the pod", got)
 	}
 }

@@ -16,6 +16,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	pb "kineshim/proto"
 	"kineshim/volumes"
 	"kineshim/volumes/restore"
@@ -39,7 +40,8 @@ type Destination struct {
 type Recoverer struct {
 	// Restorer needs no backups, and no way to extract them.
 	Restorer restore.Restorer
-	Open     func(context.Context) (Destination, error)
+	// Open's Extractor calls downloaded with the bytes of its current extraction so far.
+	Open     func(_ context.Context, downloaded func(bytes int64)) (Destination, error)
 	Snapshot func(context.Context) (*rules.Cluster, error)
 	Loss     func(context.Context) (*pb.LossVerdict, error)
 
@@ -137,7 +139,7 @@ func (f facts) lastBackups(c candidate) (all []volumes.Backup) {
 // recover makes one attempt. beside has the claims of the larger applications that run meanwhile.
 func (r *Recoverer) recover(ctx context.Context, f facts, a *attempt, beside restore.Application) (err error) {
 	c := a.candidate
-	destination, err := r.Open(ctx)
+	destination, err := r.Open(ctx, a.currentBytes.Store)
 	if err != nil {
 		return err
 	}
@@ -191,7 +193,7 @@ func (r *Recoverer) confirm(ctx context.Context, planned candidate, lastAlive ti
 		return fmt.Errorf("%w: the application of %s has changed", restore.ErrCalledOff, planned)
 	case all[i].Obstacle != "":
 		return fmt.Errorf("%w: %s", restore.ErrCalledOff, all[i].Obstacle)
-	case !f.silentFor(After) || !f.lastAlive().Equal(lastAlive):
+	case !f.silentFor(healthcode.RecoveryAfter) || !f.lastAlive().Equal(lastAlive):
 		return fmt.Errorf("%s: %w", planned, restore.ErrSourceAlive)
 	case !f.permits(all[i]):
 		return errUnconfirmed

@@ -9,14 +9,13 @@ import (
 	core "k8s.io/api/core/v1"
 
 	"kineshim/backup/catalog"
+	"kineshim/internal/health/healthcode"
 	pb "kineshim/proto"
 	"kineshim/volumes"
 	"kineshim/workloads/rules"
 )
 
 const (
-	// After is how long a server must be silent. It allows for a crash with a slow boot.
-	After = 5 * time.Minute
 	// renewalSlack is how long a running server may go without renewing its Lease, which is due every 10 s.
 	renewalSlack = time.Minute
 )
@@ -46,6 +45,8 @@ type candidate struct {
 	claims []volumes.Volume
 	// late says that a backup is overdue, although it is still recent enough.
 	late string
+	// needsBackup means that the next backup removes its obstacle.
+	needsBackup bool
 	// remarks say how the application would be incomplete or inconsistent. They are never obstacles.
 	remarks []string
 	// resumes means that this server has begun its recovery.
@@ -75,7 +76,7 @@ func (f facts) silentFor(d time.Duration) bool { return f.verdict.GetSilentMs() 
 
 // permits reports whether the candidate's recovery may begin now.
 func (f facts) permits(c candidate) bool {
-	isLost := f.silentFor(After) && f.verdict.GetLost() && !rules.Ready(f.other)
+	isLost := f.silentFor(healthcode.RecoveryAfter) && f.verdict.GetLost() && !rules.Ready(f.other)
 	return c.Obstacle == "" && isLost && !f.awaitsReboot()
 }
 
@@ -95,6 +96,7 @@ func (f facts) candidates() (all []candidate) {
 		}
 
 		c.late, c.remarks = f.lateBackup(app.claims), f.remarks(app)
+		c.needsBackup = slices.ContainsFunc(app.claims, f.awaitsFirstBackup)
 		all = append(all, c)
 	}
 	return all
@@ -226,8 +228,20 @@ func (f facts) ageObstacle(v volumes.Volume, backedUp time.Time) string {
 	return ""
 }
 
-// lateBackup allows for one interval of upload.
+// awaitsFirstBackup is true for a claim that is new, or has just been moved, unless its backup has failed.
+func (f facts) awaitsFirstBackup(v volumes.Volume) bool {
+	e := f.catalog[v.UID]
+	lacksBackup := e.UnusedAt.IsZero() && (e.Last == nil || e.Last.Source != e.Source)
+	return lacksBackup && v.AcceptedLoss() > 0 && v.Uncovered == "" && e.Problem == ""
+}
+
+// lateBackup allows for one interval of upload. It returns "" for a silent server: nothing can be done about
+// that any more, and the recovery goes ahead.
 func (f facts) lateBackup(claims []volumes.Volume) string {
+	if f.verdict.GetSilentMs() > 0 {
+		return ""
+	}
+
 	for _, v := range claims {
 		if last := f.catalog[v.UID].Last; last != nil && f.lastAlive().Sub(last.Time) > 2*v.Interval() {
 			return fmt.Sprintf("the backup of %s is late: the last one is from %s", v.Ref(), catalog.Format(last.Time))

@@ -9,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"kineshim/internal/health/healthcode"
 	pb "kineshim/proto"
 	"kineshim/volumes"
 	"kineshim/workloads/rules"
@@ -22,7 +23,7 @@ func recoverable() *facts {
 	c := &rules.Cluster{Nodes: make([]core.Node, 2), Pods: make([]core.Pod, 1)}
 	f := &facts{cluster: c, other: &c.Nodes[0], own: &c.Nodes[1], renewed: lostAt,
 		catalog: volumes.Catalog{}, journals: map[string]volumes.Journal{},
-		verdict: &pb.LossVerdict{Server: "node1", SilentMs: After.Milliseconds(), Lost: true}}
+		verdict: &pb.LossVerdict{Server: "node1", SilentMs: healthcode.RecoveryAfter.Milliseconds(), Lost: true}}
 	f.other.ObjectMeta = metav1.ObjectMeta{Name: "node1", Annotations: map[string]string{}}
 	f.own.ObjectMeta = metav1.ObjectMeta{Name: "node2", Annotations: map[string]string{}}
 	f.own.Status.Images = []core.ContainerImage{{Names: []string{"docker.io/library/web:1"}}}
@@ -77,8 +78,13 @@ func TestFacts_Permit(t *testing.T) {
 	} {
 		f := recoverable()
 		change(f)
-		if all := f.candidates(); len(all) != 1 || !f.permits(all[0]) || all[0].late == "" {
-			t.Errorf("%s: got %+v, want a recovery, with a late backup", name, all)
+		if all := f.candidates(); len(all) != 1 || !f.permits(all[0]) || all[0].late != "" {
+			t.Errorf("%s: got %+v, want a recovery, and no word of a late backup", name, all)
+		}
+
+		f.verdict.SilentMs = 0
+		if all := f.candidates(); all[0].late == "" {
+			t.Errorf("%s: got %+v while the server answers, want a late backup", name, all)
 		}
 	}
 }

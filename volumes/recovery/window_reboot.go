@@ -6,14 +6,12 @@ import (
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"kineshim/internal/health/healthcode"
 	"kineshim/restarts"
 	"kineshim/workloads/rules"
 )
 
 const (
-	// AfterReboot replaces After for a server that the update window has rebooted. Its boot may include a
-	// file system check or a firmware update.
-	AfterReboot = 15 * time.Minute
 	// longestShutdown allows for the longest drain. A server that has run for longer after systemd accepted
 	// its reboot was stopped by something else.
 	longestShutdown = 10 * time.Minute
@@ -54,5 +52,5 @@ func (f facts) isOutOfService() bool {
 
 // awaitsReboot reports whether the other server still has time to return from the window's reboot.
 func (f facts) awaitsReboot() bool {
-	return f.rebooted && f.verdict.GetConfirmedMs() < AfterReboot.Milliseconds()
+	return f.rebooted && f.verdict.GetConfirmedMs() < healthcode.RecoveryAfterReboot.Milliseconds()
 }

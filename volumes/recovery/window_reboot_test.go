@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
+	"kineshim/internal/health/healthcode"
 	pb "kineshim/proto"
 	"kineshim/restarts"
 	"kineshim/testkit/testenv"
@@ -220,7 +221,7 @@ func TestWindowReboot_IsJudgedAgainAfterTheDownload(t *testing.T) {
 				e.Last.Time = n.renewed
 			}
 			s.verdict = &pb.LossVerdict{Server: "node1", Lost: true, Obstacle: "it was shut down", OnlyStopped: true,
-				LastInstance: "0", SilentMs: AfterReboot.Milliseconds(), ConfirmedMs: AfterReboot.Milliseconds()}
+				LastInstance: "0", SilentMs: healthcode.RecoveryAfterReboot.Milliseconds(), ConfirmedMs: healthcode.RecoveryAfterReboot.Milliseconds()}
 			planned := s.candidates()[0]
 
 			c.meanwhile(n, s)

@@ -182,7 +182,8 @@ func (n *night) startDaemon() {
 			now := network()
 			return now.witnessIsUp && now.answers, now.witnessIsUp && !now.answers
 		},
-		Catalog: func(context.Context) (workloads.Catalog, error) { return workloads.Catalog{}, nil },
+		Catalog:       func(context.Context) (workloads.Catalog, error) { return workloads.Catalog{}, nil },
+		K3sIsStarting: func(context.Context) bool { return false },
 	})
 
 	ctx, cancel := context.WithCancel(n.t.Context())

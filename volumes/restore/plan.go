@@ -128,6 +128,14 @@ func (a Application) Bytes() (sum int64) {
 	return sum
 }
 
+// ApplicationError is about all claims of an application.
+type ApplicationError struct {
+	Application Application
+	Err         error
+}
+
+func (e *ApplicationError) Error() string { return e.Application.String() + ": " + e.Err.Error() }
+
 func (a Application) those(keep func(*Item) bool) Application {
 	return slices.DeleteFunc(slices.Clone(a), func(it *Item) bool { return !keep(it) })
 }

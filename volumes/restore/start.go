@@ -37,7 +37,7 @@ func (r Restorer) checkStart(ctx context.Context, p *Plan, app Application) erro
 		if obstacle := cmp.Or(p.obstacle(pod, nodeName), p.lackingOnHost(pod)); obstacle != "" {
 			text := fmt.Sprintf("pod %s/%s can't start on %s until %s", pod.Namespace, pod.Name, p.node.Name, obstacle)
 			if refuses {
-				return fmt.Errorf("%s: %s", app, text)
+				return &ApplicationError{app, errors.New(text)}
 			}
 			p.note("%s", text)
 		}

@@ -118,6 +118,8 @@ type Verdict struct {
 	// HeldOff means that the doubt ends with the hold-off, and Confirming that it ends once the witness
 	// has agreed for long enough.
 	HeldOff, Confirming bool
+	// HoldOffEnds is zero unless HeldOff.
+	HoldOffEnds time.Time
 	// Confirmed is how long the witness has agreed without a break.
 	Confirmed time.Duration
 }
@@ -134,8 +136,8 @@ func (t *Tracker) Verdict(after, holdOff time.Duration, now time.Time) Verdict {
 	case !t.silence.running() || now.Sub(t.observed) > maxGap:
 		v.Doubt = "the witness hasn't confirmed it, and may be unreachable"
 	case !t.Settled(holdOff, now):
-		v.Doubt = t.holdOffCause + ", so the other one " + Deadline(t.holdOffSince.Add(holdOff))
-		v.HeldOff = true
+		v.HeldOff, v.HoldOffEnds = true, t.holdOffSince.Add(holdOff)
+		v.Doubt = t.holdOffCause + ", so the other one " + Deadline(v.HoldOffEnds)
 	case t.silence.elapsed(now) < after:
 		v.Doubt, v.Confirming = "the witness has only just confirmed it", true
 	default:

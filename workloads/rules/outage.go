@@ -148,12 +148,12 @@ func (c *Cluster) Troubled(silent string, now time.Time) bool {
 	return len(down)+len(returned) > 0
 }
 
-// IsNew reports whether all Nodes have just been registered, and none has failed since.
+// IsNew reports whether each Node has just been registered or has never worked, and none has failed.
 func (c *Cluster) IsNew(silent string, now time.Time) bool {
 	return !c.anyNode(func(n *core.Node) bool {
 		wasReady := !Ready(n) && !NeverReady(n)
 		hasFailed := wasReady || Machine(n) == silent
-		return hasFailed || now.Sub(n.CreationTimestamp.Time).Abs() >= startTimeout
+		return hasFailed || (Ready(n) && now.Sub(n.CreationTimestamp.Time).Abs() >= startTimeout)
 	})
 }
 

@@ -16,6 +16,7 @@ import (
 	"kineshim/failover/report"
 	"kineshim/internal/config"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/process/service"
 	"kineshim/k3s/k3ssetup"
 	pb "kineshim/proto"
 	"kineshim/raftwitness/transport"
@@ -36,10 +37,19 @@ func (n *node) createWorkloads(context.Context) (stop func() error, err error) {
 		Standing: n.standing, Addresses: n.ownAddresses, Datastore: etcdserverpb.NewKVClient(n.endpoint.OwnConn()),
 		RunDir: os.Getenv("RUNTIME_DIRECTORY"), BootID: os.Getenv("BOOT_ID"), Armed: n.armed, TakeOver: n.takeOver,
 		Ping: asPing(n.raft.SideChannel().PingPeer), WitnessPing: asPing(n.raft.SideChannel().AskWitnessAboutPeer),
-		Catalog: n.volumeCatalog, Rehearsal: rehearsal,
+		Catalog: n.volumeCatalog, Rehearsal: rehearsal, K3sIsStarting: k3sIsStarting,
 	})
 	n.observed.Workloads = n.workloads
 	return nil, nil
+}
+
+// k3sIsStarting is false without systemd, and for a k3s that has already crashed since it was started.
+func k3sIsStarting(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+
+	unit, err := service.ShowUnit(ctx, "k3s.service", "ActiveState", "NRestarts")
+	return err == nil && unit["ActiveState"] == "activating" && unit["NRestarts"] == "0"
 }
 
 func (n *node) wakeVolumesJob(ctx context.Context) {

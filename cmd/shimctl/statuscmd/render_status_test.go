@@ -134,15 +134,17 @@ func TestRenderStatus_UnknownOutcomes(t *testing.T) {
 	}
 }
 
-func TestRenderStatus_FoldsDetailsOnlyOnTerminal(t *testing.T) {
+func TestRenderStatus_KeepsAnOutagesReasonsForWide(t *testing.T) {
 	const last = "the last reason"
 	st := Orphaned()
 	st.NotArmed = []string{"first", "second", "third", last}
 	st = checkstest.WithReport(st)
-	if text := renderStatus(st, 80, false); strings.Contains(text, last) || !strings.Contains(text, "more: add --wide") {
-		t.Error(text)
-	}
-	if text := renderStatus(st, 80, true) + renderStatus(st, 0, false); strings.Count(text, last) != 2 {
-		t.Error(text)
+	for _, columns := range []int{0, 80} {
+		if text := renderStatus(st, columns, false); strings.Contains(text, last) || !strings.Contains(text, "--wide") {
+			t.Error(text)
+		}
+		if text := renderStatus(st, columns, true); !strings.Contains(text, last) {
+			t.Error(text)
+		}
 	}
 }

@@ -67,7 +67,7 @@ down, something needs attention, or a check has no result.`,
 		}),
 	}
 	cmd.Flags().BoolVar(&f.wide, "wide", false,
-		"also show each server's WAL position, lag, timeline, leader lease and gate")
+		"also show an outage's reasons and last resorts, and each server's WAL position, lag, timeline and gate")
 	cmd.Flags().BoolVar(&f.check, "check", false, "fail unless the cluster is healthy")
 	cmd.Flags().VarP(&f.format, "output", "o", "output format")
 	cmd.Flags().DurationVarP(&watch, "watch", "w", 0, "update the output every second, or at the given interval")

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -19,13 +20,18 @@ func renderApplications(out io.Writer, all appstatus.Applications, now time.Time
 	if len(all.Rows) == 0 {
 		return
 	}
-	rows := [][4]string{{"APPLICATION", "STATE", "ON", "IF THAT FAILS"}}
+	heading := "IF THAT FAILS"
+	if slices.ContainsFunc(all.Rows, func(a appstatus.Application) bool { return a.Plan != "" }) {
+		heading = "PLAN, OR IF THAT FAILS"
+	}
+	rows := [][4]string{{"APPLICATION", "STATE", "ON", heading}}
 	for _, a := range all.Rows {
 		state := string(a.State)
 		if a.State == appstatus.AppUp && a.Ready < a.Wanted {
 			state += fmt.Sprintf(" %d/%d", a.Ready, a.Wanted)
 		}
-		rows = append(rows, [4]string{a.Name, state, cmp.Or(strings.Join(a.On, ","), "-"), cmp.Or(a.IfFails, "-")})
+		on := cmp.Or(strings.Join(a.On, ","), "-")
+		rows = append(rows, [4]string{a.Name, state, on, cmp.Or(a.Plan, a.IfFails, "-")})
 	}
 	var widths [3]int
 	for _, row := range rows {
@@ -46,6 +52,9 @@ func renderApplications(out io.Writer, all appstatus.Applications, now time.Time
 		for _, v := range a.Volumes {
 			fmt.Fprintf(out, "  volume %s on %s: %s\n", v.Name, cmp.Or(strings.Join(v.On, ", "), "unknown storage"),
 				v.Backup(now))
+		}
+		for _, step := range a.Do {
+			fmt.Fprintln(out, "  only this one: "+step)
 		}
 	}
 }

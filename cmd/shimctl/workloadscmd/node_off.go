@@ -3,6 +3,7 @@ package workloadscmd
 import (
 	"context"
 	"fmt"
+	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -11,7 +12,12 @@ import (
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/cmd/shimctl/internal/render"
+	"kineshim/internal/cli/termsafe"
+	"kineshim/internal/health"
+	"kineshim/internal/health/healthcode"
 	"kineshim/proto"
+	"kineshim/status/overview"
+	"kineshim/status/overview/terminal"
 )
 
 // NewNodeOff returns the command node off.
@@ -76,9 +82,21 @@ func nodeOff(ctx context.Context, a *command.App, name string) error {
 		return err
 	}
 	fmt.Fprintf(a.Stdout, "The pods of %s that aren't pinned are moving. It takes pods again when it is back.\n", name)
-	if len(warnings) > 0 {
-		fmt.Fprintf(a.Stdout, "These applications are pinned to it, and stay down:\n%s\n",
-			render.Indent(strings.Join(warnings, "\n")))
+	return showPinned(ctx, a)
+}
+
+// showPinned prints the plans of the applications that node off doesn't move.
+func showPinned(ctx context.Context, a *command.App) error {
+	n, err := a.Open(ctx)
+	if err != nil {
+		return fmt.Errorf("node off has succeeded, but the pinned applications can't be listed: %w", err)
 	}
-	return nil
+	defer n.Close()
+
+	pinned := proto.ReportOf(n.Status.GetConditions()).Get(healthcode.PodsPinned, "")
+	var t terminal.Text
+	t.Columns, _ = termsafe.Size(a.Stdout)
+	t.Plans(overview.Plans(health.Report{pinned}))
+	_, err = io.WriteString(a.Stdout, t.String())
+	return err
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -17,7 +18,11 @@ import (
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/cmd/shimctl/internal/render"
 	"kineshim/internal/cli/termsafe"
+	"kineshim/internal/health"
+	"kineshim/internal/health/appstatus"
+	"kineshim/internal/health/healthcode"
 	"kineshim/proto"
+	"kineshim/status/overview"
 	"kineshim/status/overview/terminal"
 	"kineshim/status/statustext"
 )
@@ -33,7 +38,8 @@ func NewWorkloads(a *command.App) *cobra.Command {
 		newEnable(a), newDisable(a))
 	cmd.Long = `workloads lists the applications: whether each is up, where it runs, what happens if that server
 fails, where its volumes are, and their last backup. It also names what would keep a pod from starting
-elsewhere, such as too little memory or a missing image.`
+elsewhere, such as too little memory or a missing image. An application that is down has its plan, and
+the command that restores only that one.`
 	cmd.RunE = command.Run(func(ctx context.Context, _ []string) error {
 		return withWorkloads(ctx, a, func(ctx context.Context, n *client.Node, c proto.WorkloadsControlClient) error {
 			r, err := c.Report(ctx, &proto.WorkloadsRequest{})
@@ -49,17 +55,24 @@ elsewhere, such as too little memory or a missing image.`
 				return client.ExplainRefusal(n, err)
 			}
 			r.Applications = st.GetApplications()
+			report := proto.ReportOf(st.GetConditions())
 			if format == command.JSON {
+				r.Notes = health.Union(problemLines(report), r.Notes)
 				_, err = fmt.Fprintln(a.Stdout,
 					protojson.MarshalOptions{Multiline: true, UseProtoNames: true, EmitUnpopulated: true}.Format(r))
 				return err
 			}
-			return renderWorkloads(a.Stdout, r, wide)
+			return renderWorkloads(a.Stdout, r, report, wide)
 		})
 	})
 	cmd.Flags().VarP(&format, "output", "o", "output format")
 	cmd.Flags().BoolVar(&wide, "wide", false, "also list each server's pods, including those of Jobs")
 	return cmd
+}
+
+// plansWithSteps leaves out the plans of which the table says everything.
+func plansWithSteps(r health.Report) []overview.Plan {
+	return slices.DeleteFunc(overview.Plans(r), func(p overview.Plan) bool { return len(p.Do) == 0 })
 }
 
 // openLocal is open for commands that are only served on the control socket.
@@ -87,7 +100,33 @@ func withWorkloads(ctx context.Context, a *command.App,
 	return f(ctx, n, c)
 }
 
-func renderWorkloads(out io.Writer, r *proto.WorkloadsReport, wide bool) error {
+// problemLines returns all that the report says about Nodes and pods that fail.
+func problemLines(r health.Report) (lines []string) {
+	for _, c := range r {
+		if c.Fails() && slices.Contains(healthcode.WorkloadsCodes(), c.Code) {
+			lines = slices.Concat(lines, []string{c.Summary}, c.Details, c.Remedy)
+		}
+	}
+	return lines
+}
+
+func renderWorkloads(out io.Writer, r *proto.WorkloadsReport, report health.Report, wide bool) error {
+	if r.GetEnabled() {
+		renderApplications(out, proto.ApplicationsOf(r.GetApplications()), time.Now())
+	}
+
+	var below terminal.Text
+	below.Columns, _ = termsafe.Size(out)
+	below.Plans(plansWithSteps(report))
+	if r.GetEnabled() {
+		below.WriteString("\n")
+	}
+	withoutPlan := slices.DeleteFunc(slices.Clone(report), appstatus.HasPlan)
+	for _, note := range health.Union(problemLines(withoutPlan), r.GetNotes()) {
+		below.Lines("note: ", note)
+	}
+	fmt.Fprint(out, below.String())
+
 	switch {
 	case r.GetEnabled():
 		fmt.Fprintf(out, "Pods move when a server's machine has been silent for %s.\n", render.Millis(r.GetMoveAfterMs()))
@@ -97,15 +136,6 @@ func renderWorkloads(out io.Writer, r *proto.WorkloadsReport, wide bool) error {
 		fmt.Fprintln(out, "Moving pods isn't enabled, so Kubernetes replaces a failed server's pods after six minutes.\n"+
 			"To enable it: shimctl workloads enable")
 	}
-
-	var notes terminal.Text
-	notes.Columns, _ = termsafe.Size(out)
-	for _, note := range r.GetNotes() {
-		notes.Lines("note: ", note)
-	}
-	fmt.Fprint(out, notes.String())
-
-	renderApplications(out, proto.ApplicationsOf(r.GetApplications()), time.Now())
 	if !wide {
 		return nil
 	}

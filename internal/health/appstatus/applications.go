@@ -61,6 +61,9 @@ type Application struct {
 	// IfFails is a few words about the loss of such a machine; "" unless it is up. Why has the reasons.
 	IfFails string   `json:"ifFails"`
 	Why     []string `json:"why"`
+	// Plan is a few words about what happens next; "" unless it is down. Do has the steps that restore only it.
+	Plan string   `json:"plan,omitempty"`
+	Do   []string `json:"do,omitempty"`
 	// Needs has the machines after whose loss it would stay down until an operator acts.
 	Needs   []string `json:"needs"`
 	Volumes []Volume `json:"volumes"`
@@ -85,22 +88,28 @@ func (v Volume) LacksBackup() bool { return v.BackupAt.IsZero() && !v.Empty }
 
 // Backup describes the last backup in a few words.
 func (v Volume) Backup(now time.Time) string {
-	switch age := max(0, now.Sub(v.BackupAt)); {
+	switch {
 	case v.BackupUnknown:
 		return "backup unknown"
 	case v.Empty:
 		return "empty"
 	case v.BackupAt.IsZero():
 		return "no backup"
-	case age < time.Minute:
-		return "backed up just now"
-	case age < 2*time.Hour:
-		return fmt.Sprintf("backed up %d min ago", age/time.Minute)
-	case age < 48*time.Hour:
-		return fmt.Sprintf("backed up %d h ago", age/time.Hour)
-	default:
-		return fmt.Sprintf("backed up %d days ago", age/(24*time.Hour))
 	}
+	return "backed up " + Ago(now.Sub(v.BackupAt))
+}
+
+// Ago describes the age of a backup, such as "10 min ago".
+func Ago(age time.Duration) string {
+	switch {
+	case age < time.Minute:
+		return "just now"
+	case age < 2*time.Hour:
+		return fmt.Sprintf("%d min ago", age/time.Minute)
+	case age < 48*time.Hour:
+		return fmt.Sprintf("%d h ago", age/time.Hour)
+	}
+	return fmt.Sprintf("%d days ago", age/(24*time.Hour))
 }
 
 // Problems returns the applications that are known not to be up.
@@ -164,6 +173,7 @@ func (a Applications) Under(r health.Report) Applications {
 		a.Unknown = "the virtual address doesn't reach them"
 	}
 	isReporting := func(machine string) bool { return reportsItsPods(r, machine) }
+	plans := Plans(r)
 	affected, _ := DownApplications(r)
 	for i := range a.Rows {
 		row := &a.Rows[i]
@@ -183,6 +193,9 @@ func (a Applications) Under(r health.Report) Applications {
 		} else {
 			*row = Application{Name: row.Name, Kind: row.Kind, State: row.State, Wanted: row.Wanted, On: row.On,
 				Volumes: row.Volumes}
+		}
+		if row.State == AppDown {
+			row.addPlan(r, plans)
 		}
 		if a.Unknown != "" {
 			row.On = nil

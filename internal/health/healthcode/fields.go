@@ -33,8 +33,12 @@ const (
 	Restores health.Field[[]Restore] = "restores"
 	// Recoveries are about the other server's applications. VolumeRecoveryUnready has them, in any status.
 	// VolumeRecoveryLapsed has those that it is about.
-	// PodsPinned has marks there until it is collected: see appstatus.AskingForRecovery.
 	Recoveries health.Field[[]Recovery] = "recoveries"
+
+	// Fate says in a few words what happens to a condition's applications. If they have different fates, the
+	// condition has Plans instead.
+	Fate  health.Field[string] = "fate"
+	Plans health.Field[[]Plan] = "plans"
 )
 
 // Need is the value of Needs.
@@ -75,4 +79,29 @@ type Recovery struct {
 	AfterReboot bool `json:"afterReboot,omitempty"`
 	// Remark says how the recovered application would be incomplete or inconsistent. It prevents nothing.
 	Remark string `json:"remark,omitempty"`
+	// Running means that the recovery has begun. Percent is how much of it has been downloaded.
+	Running bool `json:"running,omitempty"`
+	Percent int  `json:"percent,omitempty"`
+}
+
+const (
+	// RecoveryAfter is how long a server must be silent before a recovery. It allows for a crash with a slow boot.
+	RecoveryAfter = 5 * time.Minute
+	// RecoveryAfterReboot replaces it for a server that the update window has rebooted. Its boot may include a
+	// file system check or a firmware update.
+	RecoveryAfterReboot = 15 * time.Minute
+)
+
+// Plan is what happens to some applications that are down, and what the operator can do about it.
+type Plan struct {
+	// Applications are namespace/name.
+	Applications []string `json:"applications"`
+	Fate         string   `json:"fate"`
+	// Waiting means that they return by themselves.
+	Waiting bool `json:"waiting,omitempty"`
+	// Do and Fallbacks are lines of the condition's remedy.
+	Do        []string `json:"do,omitempty"`
+	Fallbacks []string `json:"fallbacks,omitempty"`
+	// Alone has the steps that bring back only one of the applications, by its name.
+	Alone map[string][]string `json:"alone,omitempty"`
 }

@@ -4,6 +4,7 @@ package terminal
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -20,6 +21,10 @@ type Text struct {
 	strings.Builder
 	// Columns is the terminal's width. With 0, as for a pipe, lines stay whole for grep.
 	Columns int
+	// Wide keeps an outage from being shortened to one screen.
+	Wide bool
+	// SeenBy is the server that a shortened outage names as its source; "": none.
+	SeenBy string
 }
 
 // Lines writes each text that isn't empty, with the label before the first.
@@ -45,10 +50,12 @@ func (t *Text) Overview(o overview.Overview, now time.Time) {
 	if o.Age > 0 {
 		t.Lines("  since ", now.Add(-o.Age).Format("2006-01-02 15:04 MST"))
 	}
-	for _, c := range o.Causes {
-		t.WriteString("\n")
-		t.Cause("", c)
+	if t.Shortens(o) {
+		t.shortOutage(o)
+		return
 	}
+
+	t.causes(o)
 	for _, c := range o.Notices {
 		t.WriteString("\n")
 		t.Cause("note: ", c)
@@ -72,17 +79,17 @@ func (t *Text) Overview(o overview.Overview, now time.Time) {
 // Cause writes a problem, with the remedy first.
 func (t *Text) Cause(label string, c overview.Cause) {
 	t.Lines(label, c.Summary)
-	t.Lines("  do:   ", c.Do...)
+	t.Lines("  do:   ", slices.Concat(c.Do, c.Fallbacks)...)
 	t.Lines("  also: ", c.Consequences...)
 	t.Lines("  why:  ", c.Details...)
 	t.Lines("  code: ", strings.Join(c.Codes, ", "))
 }
 
-// applications returns the summary, and a line for each application with a problem.
+// applications returns the summary, and a line for each application with a problem of its own.
 func applications(o overview.Overview) []string {
 	lines := []string{o.Running.Text}
 	for _, a := range o.Applications {
-		if a.Health.State != overview.Bad && a.Health.State != overview.Warn {
+		if a.Health.State != overview.Warn { // those that are down are in the plans
 			continue
 		}
 		if len(lines) > maxApplications {

@@ -52,13 +52,40 @@ func TestOverview_ListsTheFirstApplicationsWithProblems(t *testing.T) {
 		Applications: []overview.Application{{Name: "shop/web", Health: overview.Cell{State: overview.Good}}}}
 	for i := range 20 {
 		o.Applications = append(o.Applications, overview.Application{Name: fmt.Sprint("shop/db", i),
-			Health: overview.Cell{State: overview.Bad, Text: "down"}, On: []string{"node1"}})
+			Health: overview.Cell{State: overview.Warn, Text: "not ready"}, On: []string{"node1"}})
 	}
 	var out Text
 	out.Overview(o, time.Time{})
 	text := out.String()
-	if strings.Count(text, ": down, on node1") != maxApplications || strings.Contains(text, "shop/web") ||
+	if strings.Count(text, ": not ready, on node1") != maxApplications || strings.Contains(text, "shop/web") ||
 		!strings.Contains(text, "shimctl workloads") {
 		t.Error(text)
+	}
+}
+
+func TestOverview_ShortensOnlyAnOutage(t *testing.T) {
+	o := overview.Overview{State: overview.Bad, Headline: "DOWN.", Causes: []overview.Cause{
+		{State: overview.Bad, Summary: "It is off.", Do: []string{"switch it on"}, Fallbacks: []string{"replace it"},
+			Details: []string{"no answer"}},
+		{State: overview.Bad, Summary: "It has no step.", Details: []string{"its only reason"}},
+		{State: overview.Warn, Summary: "The disk is full.", MayObstruct: true},
+		{State: overview.Warn, Summary: "The backup is late."},
+	}}
+	essential := []string{"It is off.", "switch it on", "its only reason", "The disk is full."}
+	further := []string{"replace it", "no answer", "The backup is late."}
+
+	for _, c := range []struct {
+		state        overview.State
+		wide, isLong bool
+	}{{overview.Bad, false, false}, {overview.Bad, true, true}, {overview.Warn, false, true}} {
+		out := Text{Wide: c.wide}
+		o.State = c.state
+		out.Overview(o, time.Time{})
+
+		for _, text := range slices.Concat(essential, further) {
+			if want := c.isLong || slices.Contains(essential, text); strings.Contains(out.String(), text) != want {
+				t.Errorf("%+v: showing %q is %v in:\n%s", c, text, !want, out.String())
+			}
+		}
 	}
 }
