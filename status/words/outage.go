@@ -67,13 +67,13 @@ func serverOutage(c health.Condition, p observed.Outage) health.Condition {
 	case observed.AwaitElection:
 		c = c.IfLasting(longElection, "check the disks of all members (dmesg, iostat): an election must write to them")
 	case observed.NoSafeStep:
-		c = c.Do(LastResort(p.LastResort))
+		c = c.Do(lastResortStep(p.LastResort))
 	}
 
 	if p.Uninitialized && p.SafeStep != observed.UpgradeServer {
 		return c
 	}
-	return asPlan(c, LastResort(p.LastResort))
+	return asPlan(c, lastResortStep(p.LastResort))
 }
 
 // safeStep returns "" if there is nothing for an operator to do.
@@ -121,8 +121,8 @@ func needsPrimary(primary, standby string) string {
 		"and can't take over automatically", primary, standby)
 }
 
-// LastResort returns the step with its condition and its price; "" if there is none.
-func LastResort(p observed.LastResort) string {
+// lastResortStep returns the step with its condition and its price; "" if there is none.
+func lastResortStep(p observed.LastResort) string {
 	lost := p.Lost + " is permanently lost"
 	if p.AlsoLost != "" {
 		lost = fmt.Sprintf("%s and %s are both permanently lost", p.Lost, p.AlsoLost)
@@ -182,7 +182,7 @@ func inferredOutage(c health.Condition, p observed.InferredOutage) health.Condit
 	c = c.Do(fmt.Sprintf("bring back %s and %s, beginning with %[1]s, which was the last primary",
 		p.Primary, p.Standby))
 	fromBackup := observed.LastResort{Kind: observed.RecoverFromBackup, Lost: p.Primary, AlsoLost: p.Standby}
-	return asPlan(c, LastResort(fromBackup))
+	return asPlan(c, lastResortStep(fromBackup))
 }
 
 func askServer(name string) string { return "on " + name + ": shimctl status" }

@@ -21,7 +21,7 @@ func withRepair(c health.Condition, r observed.Repair) health.Condition {
 	switch r.Plan {
 	case observed.ReturnIntactPrimary:
 		return c.Do(fmt.Sprintf("bring %s back, because the copy on %s is damaged", r.Primary, r.Standby),
-			retest(r.Retest, r.Standby)).OrElse(LastResort(r.LastResort))
+			retest(r.Retest, r.Standby)).OrElse(lastResortStep(r.LastResort))
 	case observed.ClonesWereDamaged:
 		return c.Do(fmt.Sprintf("two new copies on %s were damaged too, so cloning has stopped. Fix or replace its "+
 			"disk, and run sudo shimctl verify, which allows another attempt", r.Standby)).
