@@ -101,7 +101,7 @@ func (s outageScreens) checkScreen(check rule) {
 func (s outageScreens) checkPlans(check rule) {
 	fates := map[string]bool{}
 	for _, plan := range s.overview.Plans {
-		check("applications with the same fate are grouped", s.lost() != "", !fates[plan.Fate] || plan.State == overview.Warn)
+		check("applications with the same fate are grouped", true, !fates[plan.Fate])
 		fates[plan.Fate] = true
 	}
 

@@ -31,7 +31,7 @@ func lostServer(o observed.PodOutage) (_ observed.DownServer, ok bool) {
 // withoutSurvivor is for applications that no server could take over.
 func withoutSurvivor(c health.Condition, o observed.PodOutage) health.Condition {
 	c = applicationsAreDown.say(c, ": no server can run their pods.").
-		With(healthcode.Fate, "down until a server can run pods again")
+		With(healthcode.Fate, "stays down until a server can run its pods again")
 
 	c.Waiting = len(o.Down) > 0
 	for _, server := range o.Down {
@@ -57,8 +57,20 @@ func untilK3sHasStarted(c health.Condition, server string) health.Condition {
 
 // untilShutdownEnds is for the applications of a server that has announced its absence.
 func untilShutdownEnds(c health.Condition, server string) health.Condition {
+	wait := "wait for " + server
 	return applicationsAreDown.say(c, " until %s is back from its planned shutdown.", server).
-		Wait("wait for "+server, "", "").With(healthcode.Fate, "down until "+server+" is back from its planned shutdown")
+		Wait(wait, "", "").OrElse(wait) // MemberUnreachable has that step too
+}
+
+// staysDown is the fate of applications that wait for their server.
+func staysDown(lost observed.DownServer) string {
+	switch {
+	case lost.Expected:
+		return "stays down until " + lost.Name + " is back from its planned shutdown"
+	case !lost.Silent:
+		return "stays down until k3s on " + lost.Name + " works"
+	}
+	return "stays down until " + lost.Name + " is back"
 }
 
 // giveUp is the step after which a server's pods and volumes may run on the survivor.
@@ -84,20 +96,20 @@ func waitingPods(c health.Condition, p observed.WaitingPods) health.Condition {
 	case lost.Starting:
 		return untilK3sHasStarted(c, lost.Name)
 	case lost.Expected:
-		return untilShutdownEnds(c, lost.Name).OrElse(nodeOff)
+		return untilShutdownEnds(c, lost.Name).With(healthcode.Fate, staysDown(lost)).OrElse(nodeOff)
 	case !lost.Silent:
 		return applicationsAreDown.say(c, ": their pods are on %s, whose Node is not Ready.", lost.Name).
-			With(healthcode.Fate, "down until k3s on "+lost.Name+" works").Do(checkK3s(lost.Name)).OrElse(nodeOff)
+			With(healthcode.Fate, staysDown(lost)).Do(checkK3s(lost.Name)).OrElse(nodeOff)
 	}
 
 	c = c.Because(whyPodsWait(p, lost.Name)...)
 	if !p.WillMove {
 		return applicationsAreDown.say(c, " until %s is back, or is known to be off.", lost.Name).
-			With(healthcode.Fate, "down until "+lost.Name+" is back, or is known to be off").Do(nodeOff)
+			With(healthcode.Fate, staysDown(lost)+", or is known to be off").Do(nodeOff)
 	}
 
 	c = applicationsAreDown.say(c, " until their pods have moved from %s.", lost.Name).
-		With(healthcode.Fate, "down until moved to "+p.Survivor)
+		With(healthcode.Fate, "moves to "+p.Survivor)
 	if p.HeldOff {
 		return c.Wait("wait: the pods move automatically, unless "+lost.Name+" returns", "", "hold-off").OrElse(nodeOff)
 	}
@@ -142,7 +154,7 @@ func pendingPods(c health.Condition, p observed.PendingPods) health.Condition {
 		return withoutSurvivor(c, p.PodOutage)
 	case p.InMaintenance != "":
 		return applicationsAreDown.say(c, ": %s is down, and %s is in maintenance.", lost.Name, p.InMaintenance).
-			With(healthcode.Fate, "down until the maintenance of "+p.InMaintenance+" ends").Do(endMaintenance(p.InMaintenance))
+			With(healthcode.Fate, "stays down until the maintenance of "+p.InMaintenance+" ends").Do(endMaintenance(p.InMaintenance))
 	}
 	return applicationsAreDown.say(c, ": %s is down, and their replacement pods are not ready.", lost.Name).
 		With(healthcode.Fate, "replaced on "+p.Survivor+", but not ready").Do(describe)

@@ -27,8 +27,7 @@ func pinnedPods(c health.Condition, p observed.PinnedPods, r health.Report) heal
 	lost, ok := lostServer(p.PodOutage)
 	switch {
 	case !ok:
-		c = applicationsAreDown.say(withoutSurvivor(c, p.PodOutage), ": they can only run on a server that is down.").
-			With(healthcode.Fate, "down until their own server can run pods again")
+		c = applicationsAreDown.say(withoutSurvivor(c, p.PodOutage), ": they can only run on a server that is down.")
 	case lost.Starting:
 		c = untilK3sHasStarted(c, lost.Name)
 	default:
@@ -43,6 +42,9 @@ type pinnedServer struct {
 	lost   observed.DownServer
 	report health.Report
 }
+
+// hasFailed is false for a machine that answers, or is expected back.
+func (s pinnedServer) hasFailed() bool { return s.lost.Silent && !s.lost.Expected }
 
 func (s pinnedServer) plan(c health.Condition) health.Condition {
 	var recovering []healthcode.Plan
@@ -64,18 +66,15 @@ func (s pinnedServer) plan(c health.Condition) health.Condition {
 	}
 
 	c = applicationsAreDown.say(c, ": they can only run on %s, which is down.", s.lost.Name)
-	until := "until " + s.lost.Name + " is back"
 	switch {
 	case len(recovering) > 0 && len(restorable)+len(stuck) == 0:
 		c = c.Wait("wait for the recovery. If the server returns before it, nothing is lost", "", "")
 	case s.lost.Expected:
 		c = untilShutdownEnds(c, s.lost.Name)
-		until += " from its planned shutdown"
 	case s.lost.Silent:
 		c = c.Do("bring " + s.lost.Name + " and its k3s back, which loses nothing")
 	default:
 		c = c.Do(checkK3s(s.lost.Name))
-		until = "until k3s on " + s.lost.Name + " works"
 	}
 
 	plans := recovering
@@ -83,13 +82,14 @@ func (s pinnedServer) plan(c health.Condition) health.Condition {
 		reasons = append(reasons, someOf(plan.Applications)+": "+plan.Fate)
 	}
 	if len(stuck) > 0 {
-		plans = append(plans, healthcode.Plan{
-			Applications: namesOf(stuck), Waiting: s.lost.Expected, Fate: "stays down " + until + "; no restore can help",
-		})
+		plan := healthcode.Plan{Applications: namesOf(stuck), Waiting: s.lost.Expected, Fate: staysDown(s.lost)}
+		if s.hasFailed() {
+			plan.Fate += "; no restore can help"
+		}
+		plans = append(plans, plan)
 	}
 	if len(restorable) > 0 {
 		plan := s.restorePlan(restorable, len(recovering) == 0)
-		plan.Fate = "stays down " + until
 		c = c.Do(plan.Do...).OrElse(plan.Fallbacks...)
 		plans = append(plans, plan)
 	}
@@ -159,7 +159,9 @@ func namesOf(all []observed.PinnedApplication) (names []string) {
 // restorePlan has the commands that start the applications on the survivor. wholeServer means that they may
 // include the server's other volumes. They are a last resort unless the machine has failed.
 func (s pinnedServer) restorePlan(all []observed.PinnedApplication, wholeServer bool) healthcode.Plan {
-	plan := healthcode.Plan{Applications: namesOf(all), Waiting: s.lost.Expected, Alone: map[string][]string{}}
+	plan := healthcode.Plan{
+		Applications: namesOf(all), Fate: staysDown(s.lost), Waiting: s.lost.Expected, Alone: map[string][]string{},
+	}
 
 	var claims []observed.PinnedClaim
 	for _, a := range all {
@@ -172,7 +174,7 @@ func (s pinnedServer) restorePlan(all []observed.PinnedApplication, wholeServer 
 		steps = slices.Insert(steps, 0, giveUp(s.lost, s.Survivor))
 	}
 
-	if s.lost.Silent && !s.lost.Expected {
+	if s.hasFailed() {
 		plan.Do = steps
 	} else {
 		plan.Fallbacks = steps

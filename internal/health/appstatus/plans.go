@@ -19,10 +19,30 @@ func Plans(r health.Report) (all []healthcode.Plan) {
 				Applications: c.Applications, Fate: fate, Waiting: c.Waiting, Do: c.Steps(), Fallbacks: c.Fallbacks,
 			})
 		}
-		all = append(all, plans...)
+		for _, p := range plans {
+			all = addOrMerge(all, p)
+		}
 	}
 
 	slices.SortStableFunc(all, func(a, b healthcode.Plan) int { return rank(a) - rank(b) })
+	return all
+}
+
+// addOrMerge groups the applications of several conditions that have the same fate.
+func addOrMerge(all []healthcode.Plan, p healthcode.Plan) []healthcode.Plan {
+	i := slices.IndexFunc(all, func(other healthcode.Plan) bool { return other.Fate == p.Fate })
+	if i < 0 {
+		return append(all, p)
+	}
+
+	same := &all[i]
+	same.Applications = health.Union(same.Applications, p.Applications)
+	same.Do = health.Union(same.Do, p.Do)
+	same.Fallbacks = health.Union(same.Fallbacks, p.Fallbacks)
+	same.Waiting = same.Waiting && p.Waiting
+	if same.Alone == nil { // only PodsPinned has any
+		same.Alone = p.Alone
+	}
 	return all
 }
 
