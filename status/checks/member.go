@@ -34,7 +34,7 @@ func (v view) included(n *pb.NodeStatus) health.Condition {
 
 	switch {
 	case n.GetState().GetVoid() != "" && (n.GetReachable() || n.GetSelf()):
-		return fail(observed.VoidServer{})
+		return fail(observed.VoidServer{Other: v.OtherData(n.GetName())})
 	case exclusion == "" || v.isArmed():
 		return health.Pass(healthcode.MemberExcluded, n.GetName())
 	case exclusion == healthcode.NotJoined:

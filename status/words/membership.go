@@ -106,26 +106,33 @@ func shutDownServer(c health.Condition, p observed.ShutDown) health.Condition {
 
 const noLongerMember = "%s is no longer a member of the cluster."
 
-func voidServer(c health.Condition, _ observed.VoidServer) health.Condition {
-	return c.Say(noLongerMember, c.Subject).Do(replaceVoid(c.Subject))
+func voidServer(c health.Condition, p observed.VoidServer) health.Condition {
+	return replaceVoid(c.Say(noLongerMember, c.Subject), c.Subject, p.Other)
 }
 
-func replaceVoid(server string) string {
-	return fmt.Sprintf("replace %s, on the other server: shimctl node replace %[1]s. If no other data node is left: "+
-		"on %[1]s, shimctl serve --alone --force", server)
+func replaceVoid(c health.Condition, server, other string) health.Condition {
+	return c.Do(rejoin(server, other)).OrElse(fmt.Sprintf("only if %s is permanently lost, give up the writes that %s "+
+		"lacks (the command first shows the loss). On %[2]s: shimctl serve --alone --force", other, server))
+}
+
+func rejoin(server, other string) string {
+	return fmt.Sprintf("to make %s a member again, on %s: shimctl node replace %[1]s", server, other)
 }
 
 func outOfCluster(c health.Condition, p observed.OutOfCluster) health.Condition {
-	summary, step := fmt.Sprintf(noLongerMember, p.Self), replaceVoid(p.Self)
+	summary := fmt.Sprintf(noLongerMember, p.Self)
 	if p.Disowned {
 		summary = p.Self + " has probably been replaced."
-		step = fmt.Sprintf("to make %s a member again, on %s: shimctl node replace %[1]s", p.Self, p.Other)
 	}
-
 	if c.Code == health.DatastoreUnavailable {
 		return c.Say("%s For the datastore's state, run shimctl status on %s.", summary, p.Other)
 	}
-	return c.Say("%s", summary).Because(p.Reasons...).Do(step)
+
+	c = c.Say("%s", summary).Because(p.Reasons...)
+	if p.Disowned {
+		return c.Do(rejoin(p.Self, p.Other))
+	}
+	return replaceVoid(c, p.Self, p.Other)
 }
 
 func bothOutOfCluster(c health.Condition, p observed.BothOutOfCluster) health.Condition {

@@ -14,7 +14,7 @@ func init() {
 		destination := recovery.Destination{Extractor: r.Extractor, Backups: r.Backups, Close: func() error { return nil }}
 		recoverer := recovery.Recoverer{
 			Restorer: r, Snapshot: o.Snapshot,
-			Open: func(context.Context) (recovery.Destination, error) { return destination, nil },
+			Open: func(context.Context, func(int64)) (recovery.Destination, error) { return destination, nil },
 			Loss: func(context.Context) (*pb.LossVerdict, error) { return o.Verdict(r.Host.Server), nil },
 		}
 		return recoverer.Run(ctx)

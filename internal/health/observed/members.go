@@ -33,7 +33,7 @@ type ShutDown struct {
 }
 
 // VoidServer is a server that was restored, copied or replaced, as the other one sees it.
-type VoidServer struct{}
+type VoidServer struct{ Other string }
 
 // OutOfCluster is a server that finds itself out of the cluster, and so can't know the datastore's state.
 type OutOfCluster struct {
