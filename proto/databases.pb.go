@@ -24,11 +24,12 @@ const (
 )
 
 type DatabaseRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Operator      string                 `protobuf:"bytes,2,opt,name=operator,proto3" json:"operator,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Name             string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Operator         string                 `protobuf:"bytes,2,opt,name=operator,proto3" json:"operator,omitempty"`
+	CheckedNamespace string                 `protobuf:"bytes,3,opt,name=checked_namespace,json=checkedNamespace,proto3" json:"checked_namespace,omitempty"` // for Drop: the database's owner, in which no Secret asks for it
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *DatabaseRequest) Reset() {
@@ -71,6 +72,13 @@ func (x *DatabaseRequest) GetName() string {
 func (x *DatabaseRequest) GetOperator() string {
 	if x != nil {
 		return x.Operator
+	}
+	return ""
+}
+
+func (x *DatabaseRequest) GetCheckedNamespace() string {
+	if x != nil {
+		return x.CheckedNamespace
 	}
 	return ""
 }
@@ -131,6 +139,7 @@ type CreateDatabaseRequest struct {
 	Listen          string                 `protobuf:"bytes,7,opt,name=listen,proto3" json:"listen,omitempty"`
 	NewPassword     bool                   `protobuf:"varint,8,opt,name=new_password,json=newPassword,proto3" json:"new_password,omitempty"`
 	AllowBulkLoad   *bool                  `protobuf:"varint,9,opt,name=allow_bulk_load,json=allowBulkLoad,proto3,oneof" json:"allow_bulk_load,omitempty"`
+	Namespace       *string                `protobuf:"bytes,10,opt,name=namespace,proto3,oneof" json:"namespace,omitempty"` // the owner; "": none
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -226,6 +235,13 @@ func (x *CreateDatabaseRequest) GetAllowBulkLoad() bool {
 		return *x.AllowBulkLoad
 	}
 	return false
+}
+
+func (x *CreateDatabaseRequest) GetNamespace() string {
+	if x != nil && x.Namespace != nil {
+		return *x.Namespace
+	}
+	return ""
 }
 
 type DatabaseLogin struct {
@@ -375,6 +391,7 @@ func (*ListDatabasesRequest) Descriptor() ([]byte, []int) {
 type ListDatabasesResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Databases     []*DatabaseInfo        `protobuf:"bytes,1,rep,name=databases,proto3" json:"databases,omitempty"`
+	Requests      []*DeclaredDatabase    `protobuf:"bytes,2,rep,name=requests,proto3" json:"requests,omitempty"` // shimctl fills these in
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -416,10 +433,18 @@ func (x *ListDatabasesResponse) GetDatabases() []*DatabaseInfo {
 	return nil
 }
 
+func (x *ListDatabasesResponse) GetRequests() []*DeclaredDatabase {
+	if x != nil {
+		return x.Requests
+	}
+	return nil
+}
+
 type DatabaseInfo struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Name            string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	User            string                 `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
+	Namespace       string                 `protobuf:"bytes,12,opt,name=namespace,proto3" json:"namespace,omitempty"`   // its owner
 	Configured      bool                   `protobuf:"varint,3,opt,name=configured,proto3" json:"configured,omitempty"` // it has an entry in applications.databases
 	Exists          bool                   `protobuf:"varint,4,opt,name=exists,proto3" json:"exists,omitempty"`
 	SizeBytes       uint64                 `protobuf:"varint,5,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
@@ -470,6 +495,13 @@ func (x *DatabaseInfo) GetName() string {
 func (x *DatabaseInfo) GetUser() string {
 	if x != nil {
 		return x.User
+	}
+	return ""
+}
+
+func (x *DatabaseInfo) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
 	}
 	return ""
 }
@@ -592,16 +624,419 @@ func (x *ImportDatabaseRequest) GetSource() string {
 	return ""
 }
 
+type DatabasePermissionRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DatabasePermissionRequest) Reset() {
+	*x = DatabasePermissionRequest{}
+	mi := &file_databases_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DatabasePermissionRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DatabasePermissionRequest) ProtoMessage() {}
+
+func (x *DatabasePermissionRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_databases_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DatabasePermissionRequest.ProtoReflect.Descriptor instead.
+func (*DatabasePermissionRequest) Descriptor() ([]byte, []int) {
+	return file_databases_proto_rawDescGZIP(), []int{8}
+}
+
+type DatabasePermission struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Namespaces      []string               `protobuf:"bytes,1,rep,name=namespaces,proto3" json:"namespaces,omitempty"` // "*": all
+	Extensions      []string               `protobuf:"bytes,2,rep,name=extensions,proto3" json:"extensions,omitempty"`
+	MaxDatabases    int32                  `protobuf:"varint,3,opt,name=max_databases,json=maxDatabases,proto3" json:"max_databases,omitempty"`
+	MaxPerNamespace int32                  `protobuf:"varint,4,opt,name=max_per_namespace,json=maxPerNamespace,proto3" json:"max_per_namespace,omitempty"`
+	HasOwners       bool                   `protobuf:"varint,5,opt,name=has_owners,json=hasOwners,proto3" json:"has_owners,omitempty"` // a namespace owns a database
+	Notes           []string               `protobuf:"bytes,6,rep,name=notes,proto3" json:"notes,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *DatabasePermission) Reset() {
+	*x = DatabasePermission{}
+	mi := &file_databases_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DatabasePermission) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DatabasePermission) ProtoMessage() {}
+
+func (x *DatabasePermission) ProtoReflect() protoreflect.Message {
+	mi := &file_databases_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DatabasePermission.ProtoReflect.Descriptor instead.
+func (*DatabasePermission) Descriptor() ([]byte, []int) {
+	return file_databases_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *DatabasePermission) GetNamespaces() []string {
+	if x != nil {
+		return x.Namespaces
+	}
+	return nil
+}
+
+func (x *DatabasePermission) GetExtensions() []string {
+	if x != nil {
+		return x.Extensions
+	}
+	return nil
+}
+
+func (x *DatabasePermission) GetMaxDatabases() int32 {
+	if x != nil {
+		return x.MaxDatabases
+	}
+	return 0
+}
+
+func (x *DatabasePermission) GetMaxPerNamespace() int32 {
+	if x != nil {
+		return x.MaxPerNamespace
+	}
+	return 0
+}
+
+func (x *DatabasePermission) GetHasOwners() bool {
+	if x != nil {
+		return x.HasOwners
+	}
+	return false
+}
+
+func (x *DatabasePermission) GetNotes() []string {
+	if x != nil {
+		return x.Notes
+	}
+	return nil
+}
+
+type PermitDatabasesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Namespaces    []string               `protobuf:"bytes,1,rep,name=namespaces,proto3" json:"namespaces,omitempty"`
+	Extensions    []string               `protobuf:"bytes,2,rep,name=extensions,proto3" json:"extensions,omitempty"`
+	Withdraw      bool                   `protobuf:"varint,3,opt,name=withdraw,proto3" json:"withdraw,omitempty"` // remove them instead
+	Listen        string                 `protobuf:"bytes,4,opt,name=listen,proto3" json:"listen,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PermitDatabasesRequest) Reset() {
+	*x = PermitDatabasesRequest{}
+	mi := &file_databases_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PermitDatabasesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PermitDatabasesRequest) ProtoMessage() {}
+
+func (x *PermitDatabasesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_databases_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PermitDatabasesRequest.ProtoReflect.Descriptor instead.
+func (*PermitDatabasesRequest) Descriptor() ([]byte, []int) {
+	return file_databases_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *PermitDatabasesRequest) GetNamespaces() []string {
+	if x != nil {
+		return x.Namespaces
+	}
+	return nil
+}
+
+func (x *PermitDatabasesRequest) GetExtensions() []string {
+	if x != nil {
+		return x.Extensions
+	}
+	return nil
+}
+
+func (x *PermitDatabasesRequest) GetWithdraw() bool {
+	if x != nil {
+		return x.Withdraw
+	}
+	return false
+}
+
+func (x *PermitDatabasesRequest) GetListen() string {
+	if x != nil {
+		return x.Listen
+	}
+	return ""
+}
+
+// All but the namespace is untrusted.
+type DeclareDatabaseRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Namespace     string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Locale        string                 `protobuf:"bytes,3,opt,name=locale,proto3" json:"locale,omitempty"`
+	Extensions    []string               `protobuf:"bytes,4,rep,name=extensions,proto3" json:"extensions,omitempty"`
+	Password      []byte                 `protobuf:"bytes,5,opt,name=password,proto3" json:"password,omitempty"` // for a new database; empty: generate one
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeclareDatabaseRequest) Reset() {
+	*x = DeclareDatabaseRequest{}
+	mi := &file_databases_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeclareDatabaseRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeclareDatabaseRequest) ProtoMessage() {}
+
+func (x *DeclareDatabaseRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_databases_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeclareDatabaseRequest.ProtoReflect.Descriptor instead.
+func (*DeclareDatabaseRequest) Descriptor() ([]byte, []int) {
+	return file_databases_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *DeclareDatabaseRequest) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *DeclareDatabaseRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *DeclareDatabaseRequest) GetLocale() string {
+	if x != nil {
+		return x.Locale
+	}
+	return ""
+}
+
+func (x *DeclareDatabaseRequest) GetExtensions() []string {
+	if x != nil {
+		return x.Extensions
+	}
+	return nil
+}
+
+func (x *DeclareDatabaseRequest) GetPassword() []byte {
+	if x != nil {
+		return x.Password
+	}
+	return nil
+}
+
+type DeclareDatabaseResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Login         *DatabaseLogin         `protobuf:"bytes,1,opt,name=login,proto3" json:"login,omitempty"`      // set if the namespace owns the database, even with a refusal
+	Refusal       string                 `protobuf:"bytes,2,opt,name=refusal,proto3" json:"refusal,omitempty"`  // why the request isn't fulfilled
+	Pending       bool                   `protobuf:"varint,3,opt,name=pending,proto3" json:"pending,omitempty"` // the primary is still setting up the databases
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeclareDatabaseResponse) Reset() {
+	*x = DeclareDatabaseResponse{}
+	mi := &file_databases_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeclareDatabaseResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeclareDatabaseResponse) ProtoMessage() {}
+
+func (x *DeclareDatabaseResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_databases_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeclareDatabaseResponse.ProtoReflect.Descriptor instead.
+func (*DeclareDatabaseResponse) Descriptor() ([]byte, []int) {
+	return file_databases_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *DeclareDatabaseResponse) GetLogin() *DatabaseLogin {
+	if x != nil {
+		return x.Login
+	}
+	return nil
+}
+
+func (x *DeclareDatabaseResponse) GetRefusal() string {
+	if x != nil {
+		return x.Refusal
+	}
+	return ""
+}
+
+func (x *DeclareDatabaseResponse) GetPending() bool {
+	if x != nil {
+		return x.Pending
+	}
+	return false
+}
+
+// DeclaredDatabase is a labeled Secret.
+type DeclaredDatabase struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Namespace     string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Secret        string                 `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
+	Database      string                 `protobuf:"bytes,3,opt,name=database,proto3" json:"database,omitempty"`
+	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"` // of its Event; "": it has none yet
+	Message       string                 `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeclaredDatabase) Reset() {
+	*x = DeclaredDatabase{}
+	mi := &file_databases_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeclaredDatabase) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeclaredDatabase) ProtoMessage() {}
+
+func (x *DeclaredDatabase) ProtoReflect() protoreflect.Message {
+	mi := &file_databases_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeclaredDatabase.ProtoReflect.Descriptor instead.
+func (*DeclaredDatabase) Descriptor() ([]byte, []int) {
+	return file_databases_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *DeclaredDatabase) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *DeclaredDatabase) GetSecret() string {
+	if x != nil {
+		return x.Secret
+	}
+	return ""
+}
+
+func (x *DeclaredDatabase) GetDatabase() string {
+	if x != nil {
+		return x.Database
+	}
+	return ""
+}
+
+func (x *DeclaredDatabase) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *DeclaredDatabase) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
 var File_databases_proto protoreflect.FileDescriptor
 
 const file_databases_proto_rawDesc = "" +
 	"\n" +
-	"\x0fdatabases.proto\x12\vkineshim.v1\"A\n" +
+	"\x0fdatabases.proto\x12\vkineshim.v1\"n\n" +
 	"\x0fDatabaseRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
-	"\boperator\x18\x02 \x01(\tR\boperator\"%\n" +
+	"\boperator\x18\x02 \x01(\tR\boperator\x12+\n" +
+	"\x11checked_namespace\x18\x03 \x01(\tR\x10checkedNamespace\"%\n" +
 	"\rDatabaseNotes\x12\x14\n" +
-	"\x05notes\x18\x01 \x03(\tR\x05notes\"\xc1\x02\n" +
+	"\x05notes\x18\x01 \x03(\tR\x05notes\"\xf2\x02\n" +
 	"\x15CreateDatabaseRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x16\n" +
@@ -613,8 +1048,12 @@ const file_databases_proto_rawDesc = "" +
 	"\x11accept_plain_text\x18\x06 \x01(\bR\x0facceptPlainText\x12\x16\n" +
 	"\x06listen\x18\a \x01(\tR\x06listen\x12!\n" +
 	"\fnew_password\x18\b \x01(\bR\vnewPassword\x12+\n" +
-	"\x0fallow_bulk_load\x18\t \x01(\bH\x00R\rallowBulkLoad\x88\x01\x01B\x12\n" +
-	"\x10_allow_bulk_load\"\xf0\x01\n" +
+	"\x0fallow_bulk_load\x18\t \x01(\bH\x00R\rallowBulkLoad\x88\x01\x01\x12!\n" +
+	"\tnamespace\x18\n" +
+	" \x01(\tH\x01R\tnamespace\x88\x01\x01B\x12\n" +
+	"\x10_allow_bulk_loadB\f\n" +
+	"\n" +
+	"_namespace\"\xf0\x01\n" +
 	"\rDatabaseLogin\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x1a\n" +
@@ -625,12 +1064,14 @@ const file_databases_proto_rawDesc = "" +
 	"\x05notes\x18\a \x03(\tR\x05notes\x12&\n" +
 	"\x0fallow_bulk_load\x18\b \x01(\bR\rallowBulkLoad\x12#\n" +
 	"\rautomatic_tls\x18\t \x01(\bR\fautomaticTls\"\x16\n" +
-	"\x14ListDatabasesRequest\"P\n" +
+	"\x14ListDatabasesRequest\"\x8b\x01\n" +
 	"\x15ListDatabasesResponse\x127\n" +
-	"\tdatabases\x18\x01 \x03(\v2\x19.kineshim.v1.DatabaseInfoR\tdatabases\"\xfb\x01\n" +
+	"\tdatabases\x18\x01 \x03(\v2\x19.kineshim.v1.DatabaseInfoR\tdatabases\x129\n" +
+	"\brequests\x18\x02 \x03(\v2\x1d.kineshim.v1.DeclaredDatabaseR\brequests\"\x99\x02\n" +
 	"\fDatabaseInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
-	"\x04user\x18\x02 \x01(\tR\x04user\x12\x1e\n" +
+	"\x04user\x18\x02 \x01(\tR\x04user\x12\x1c\n" +
+	"\tnamespace\x18\f \x01(\tR\tnamespace\x12\x1e\n" +
 	"\n" +
 	"configured\x18\x03 \x01(\bR\n" +
 	"configured\x12\x16\n" +
@@ -646,13 +1087,57 @@ const file_databases_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
 	"\boperator\x18\x03 \x01(\tR\boperator\x12\x18\n" +
 	"\areplace\x18\x04 \x01(\bR\areplace\x12\x16\n" +
-	"\x06source\x18\x05 \x01(\tR\x06source2\xf5\x02\n" +
+	"\x06source\x18\x05 \x01(\tR\x06source\"\x1b\n" +
+	"\x19DatabasePermissionRequest\"\xda\x01\n" +
+	"\x12DatabasePermission\x12\x1e\n" +
+	"\n" +
+	"namespaces\x18\x01 \x03(\tR\n" +
+	"namespaces\x12\x1e\n" +
+	"\n" +
+	"extensions\x18\x02 \x03(\tR\n" +
+	"extensions\x12#\n" +
+	"\rmax_databases\x18\x03 \x01(\x05R\fmaxDatabases\x12*\n" +
+	"\x11max_per_namespace\x18\x04 \x01(\x05R\x0fmaxPerNamespace\x12\x1d\n" +
+	"\n" +
+	"has_owners\x18\x05 \x01(\bR\thasOwners\x12\x14\n" +
+	"\x05notes\x18\x06 \x03(\tR\x05notes\"\x8c\x01\n" +
+	"\x16PermitDatabasesRequest\x12\x1e\n" +
+	"\n" +
+	"namespaces\x18\x01 \x03(\tR\n" +
+	"namespaces\x12\x1e\n" +
+	"\n" +
+	"extensions\x18\x02 \x03(\tR\n" +
+	"extensions\x12\x1a\n" +
+	"\bwithdraw\x18\x03 \x01(\bR\bwithdraw\x12\x16\n" +
+	"\x06listen\x18\x04 \x01(\tR\x06listen\"\x9e\x01\n" +
+	"\x16DeclareDatabaseRequest\x12\x1c\n" +
+	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
+	"\x06locale\x18\x03 \x01(\tR\x06locale\x12\x1e\n" +
+	"\n" +
+	"extensions\x18\x04 \x03(\tR\n" +
+	"extensions\x12\x1a\n" +
+	"\bpassword\x18\x05 \x01(\fR\bpassword\"\x7f\n" +
+	"\x17DeclareDatabaseResponse\x120\n" +
+	"\x05login\x18\x01 \x01(\v2\x1a.kineshim.v1.DatabaseLoginR\x05login\x12\x18\n" +
+	"\arefusal\x18\x02 \x01(\tR\arefusal\x12\x18\n" +
+	"\apending\x18\x03 \x01(\bR\apending\"\x96\x01\n" +
+	"\x10DeclaredDatabase\x12\x1c\n" +
+	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x16\n" +
+	"\x06secret\x18\x02 \x01(\tR\x06secret\x12\x1a\n" +
+	"\bdatabase\x18\x03 \x01(\tR\bdatabase\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x18\n" +
+	"\amessage\x18\x05 \x01(\tR\amessage2\xf2\x04\n" +
 	"\tDatabases\x12H\n" +
 	"\x06Create\x12\".kineshim.v1.CreateDatabaseRequest\x1a\x1a.kineshim.v1.DatabaseLogin\x12A\n" +
 	"\x05Login\x12\x1c.kineshim.v1.DatabaseRequest\x1a\x1a.kineshim.v1.DatabaseLogin\x12M\n" +
 	"\x04List\x12!.kineshim.v1.ListDatabasesRequest\x1a\".kineshim.v1.ListDatabasesResponse\x12J\n" +
 	"\x06Import\x12\".kineshim.v1.ImportDatabaseRequest\x1a\x1a.kineshim.v1.DatabaseNotes(\x01\x12@\n" +
-	"\x04Drop\x12\x1c.kineshim.v1.DatabaseRequest\x1a\x1a.kineshim.v1.DatabaseNotesB\x10Z\x0ekineshim/protob\x06proto3"
+	"\x04Drop\x12\x1c.kineshim.v1.DatabaseRequest\x1a\x1a.kineshim.v1.DatabaseNotes\x12U\n" +
+	"\n" +
+	"Permission\x12&.kineshim.v1.DatabasePermissionRequest\x1a\x1f.kineshim.v1.DatabasePermission\x12N\n" +
+	"\x06Permit\x12#.kineshim.v1.PermitDatabasesRequest\x1a\x1f.kineshim.v1.DatabasePermission\x12T\n" +
+	"\aDeclare\x12#.kineshim.v1.DeclareDatabaseRequest\x1a$.kineshim.v1.DeclareDatabaseResponseB\x10Z\x0ekineshim/protob\x06proto3"
 
 var (
 	file_databases_proto_rawDescOnce sync.Once
@@ -666,34 +1151,48 @@ func file_databases_proto_rawDescGZIP() []byte {
 	return file_databases_proto_rawDescData
 }
 
-var file_databases_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_databases_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_databases_proto_goTypes = []any{
-	(*DatabaseRequest)(nil),       // 0: kineshim.v1.DatabaseRequest
-	(*DatabaseNotes)(nil),         // 1: kineshim.v1.DatabaseNotes
-	(*CreateDatabaseRequest)(nil), // 2: kineshim.v1.CreateDatabaseRequest
-	(*DatabaseLogin)(nil),         // 3: kineshim.v1.DatabaseLogin
-	(*ListDatabasesRequest)(nil),  // 4: kineshim.v1.ListDatabasesRequest
-	(*ListDatabasesResponse)(nil), // 5: kineshim.v1.ListDatabasesResponse
-	(*DatabaseInfo)(nil),          // 6: kineshim.v1.DatabaseInfo
-	(*ImportDatabaseRequest)(nil), // 7: kineshim.v1.ImportDatabaseRequest
+	(*DatabaseRequest)(nil),           // 0: kineshim.v1.DatabaseRequest
+	(*DatabaseNotes)(nil),             // 1: kineshim.v1.DatabaseNotes
+	(*CreateDatabaseRequest)(nil),     // 2: kineshim.v1.CreateDatabaseRequest
+	(*DatabaseLogin)(nil),             // 3: kineshim.v1.DatabaseLogin
+	(*ListDatabasesRequest)(nil),      // 4: kineshim.v1.ListDatabasesRequest
+	(*ListDatabasesResponse)(nil),     // 5: kineshim.v1.ListDatabasesResponse
+	(*DatabaseInfo)(nil),              // 6: kineshim.v1.DatabaseInfo
+	(*ImportDatabaseRequest)(nil),     // 7: kineshim.v1.ImportDatabaseRequest
+	(*DatabasePermissionRequest)(nil), // 8: kineshim.v1.DatabasePermissionRequest
+	(*DatabasePermission)(nil),        // 9: kineshim.v1.DatabasePermission
+	(*PermitDatabasesRequest)(nil),    // 10: kineshim.v1.PermitDatabasesRequest
+	(*DeclareDatabaseRequest)(nil),    // 11: kineshim.v1.DeclareDatabaseRequest
+	(*DeclareDatabaseResponse)(nil),   // 12: kineshim.v1.DeclareDatabaseResponse
+	(*DeclaredDatabase)(nil),          // 13: kineshim.v1.DeclaredDatabase
 }
 var file_databases_proto_depIdxs = []int32{
-	6, // 0: kineshim.v1.ListDatabasesResponse.databases:type_name -> kineshim.v1.DatabaseInfo
-	2, // 1: kineshim.v1.Databases.Create:input_type -> kineshim.v1.CreateDatabaseRequest
-	0, // 2: kineshim.v1.Databases.Login:input_type -> kineshim.v1.DatabaseRequest
-	4, // 3: kineshim.v1.Databases.List:input_type -> kineshim.v1.ListDatabasesRequest
-	7, // 4: kineshim.v1.Databases.Import:input_type -> kineshim.v1.ImportDatabaseRequest
-	0, // 5: kineshim.v1.Databases.Drop:input_type -> kineshim.v1.DatabaseRequest
-	3, // 6: kineshim.v1.Databases.Create:output_type -> kineshim.v1.DatabaseLogin
-	3, // 7: kineshim.v1.Databases.Login:output_type -> kineshim.v1.DatabaseLogin
-	5, // 8: kineshim.v1.Databases.List:output_type -> kineshim.v1.ListDatabasesResponse
-	1, // 9: kineshim.v1.Databases.Import:output_type -> kineshim.v1.DatabaseNotes
-	1, // 10: kineshim.v1.Databases.Drop:output_type -> kineshim.v1.DatabaseNotes
-	6, // [6:11] is the sub-list for method output_type
-	1, // [1:6] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	6,  // 0: kineshim.v1.ListDatabasesResponse.databases:type_name -> kineshim.v1.DatabaseInfo
+	13, // 1: kineshim.v1.ListDatabasesResponse.requests:type_name -> kineshim.v1.DeclaredDatabase
+	3,  // 2: kineshim.v1.DeclareDatabaseResponse.login:type_name -> kineshim.v1.DatabaseLogin
+	2,  // 3: kineshim.v1.Databases.Create:input_type -> kineshim.v1.CreateDatabaseRequest
+	0,  // 4: kineshim.v1.Databases.Login:input_type -> kineshim.v1.DatabaseRequest
+	4,  // 5: kineshim.v1.Databases.List:input_type -> kineshim.v1.ListDatabasesRequest
+	7,  // 6: kineshim.v1.Databases.Import:input_type -> kineshim.v1.ImportDatabaseRequest
+	0,  // 7: kineshim.v1.Databases.Drop:input_type -> kineshim.v1.DatabaseRequest
+	8,  // 8: kineshim.v1.Databases.Permission:input_type -> kineshim.v1.DatabasePermissionRequest
+	10, // 9: kineshim.v1.Databases.Permit:input_type -> kineshim.v1.PermitDatabasesRequest
+	11, // 10: kineshim.v1.Databases.Declare:input_type -> kineshim.v1.DeclareDatabaseRequest
+	3,  // 11: kineshim.v1.Databases.Create:output_type -> kineshim.v1.DatabaseLogin
+	3,  // 12: kineshim.v1.Databases.Login:output_type -> kineshim.v1.DatabaseLogin
+	5,  // 13: kineshim.v1.Databases.List:output_type -> kineshim.v1.ListDatabasesResponse
+	1,  // 14: kineshim.v1.Databases.Import:output_type -> kineshim.v1.DatabaseNotes
+	1,  // 15: kineshim.v1.Databases.Drop:output_type -> kineshim.v1.DatabaseNotes
+	9,  // 16: kineshim.v1.Databases.Permission:output_type -> kineshim.v1.DatabasePermission
+	9,  // 17: kineshim.v1.Databases.Permit:output_type -> kineshim.v1.DatabasePermission
+	12, // 18: kineshim.v1.Databases.Declare:output_type -> kineshim.v1.DeclareDatabaseResponse
+	11, // [11:19] is the sub-list for method output_type
+	3,  // [3:11] is the sub-list for method input_type
+	3,  // [3:3] is the sub-list for extension type_name
+	3,  // [3:3] is the sub-list for extension extendee
+	0,  // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_databases_proto_init() }
@@ -708,7 +1207,7 @@ func file_databases_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_databases_proto_rawDesc), len(file_databases_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   8,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

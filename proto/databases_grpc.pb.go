@@ -21,11 +21,14 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Databases_Create_FullMethodName = "/kineshim.v1.Databases/Create"
-	Databases_Login_FullMethodName  = "/kineshim.v1.Databases/Login"
-	Databases_List_FullMethodName   = "/kineshim.v1.Databases/List"
-	Databases_Import_FullMethodName = "/kineshim.v1.Databases/Import"
-	Databases_Drop_FullMethodName   = "/kineshim.v1.Databases/Drop"
+	Databases_Create_FullMethodName     = "/kineshim.v1.Databases/Create"
+	Databases_Login_FullMethodName      = "/kineshim.v1.Databases/Login"
+	Databases_List_FullMethodName       = "/kineshim.v1.Databases/List"
+	Databases_Import_FullMethodName     = "/kineshim.v1.Databases/Import"
+	Databases_Drop_FullMethodName       = "/kineshim.v1.Databases/Drop"
+	Databases_Permission_FullMethodName = "/kineshim.v1.Databases/Permission"
+	Databases_Permit_FullMethodName     = "/kineshim.v1.Databases/Permit"
+	Databases_Declare_FullMethodName    = "/kineshim.v1.Databases/Declare"
 )
 
 // DatabasesClient is the client API for Databases service.
@@ -42,6 +45,12 @@ type DatabasesClient interface {
 	Import(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[ImportDatabaseRequest, DatabaseNotes], error)
 	// Drop removes the entry, and then the data.
 	Drop(ctx context.Context, in *DatabaseRequest, opts ...grpc.CallOption) (*DatabaseNotes, error)
+	// Permission returns what Secrets may ask for. The node answers itself, from memory.
+	Permission(ctx context.Context, in *DatabasePermissionRequest, opts ...grpc.CallOption) (*DatabasePermission, error)
+	// Permit changes that.
+	Permit(ctx context.Context, in *PermitDatabasesRequest, opts ...grpc.CallOption) (*DatabasePermission, error)
+	// Declare handles a labeled Secret. A refusal is a response, and an error means that it can be repeated.
+	Declare(ctx context.Context, in *DeclareDatabaseRequest, opts ...grpc.CallOption) (*DeclareDatabaseResponse, error)
 }
 
 type databasesClient struct {
@@ -105,6 +114,36 @@ func (c *databasesClient) Drop(ctx context.Context, in *DatabaseRequest, opts ..
 	return out, nil
 }
 
+func (c *databasesClient) Permission(ctx context.Context, in *DatabasePermissionRequest, opts ...grpc.CallOption) (*DatabasePermission, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DatabasePermission)
+	err := c.cc.Invoke(ctx, Databases_Permission_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *databasesClient) Permit(ctx context.Context, in *PermitDatabasesRequest, opts ...grpc.CallOption) (*DatabasePermission, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DatabasePermission)
+	err := c.cc.Invoke(ctx, Databases_Permit_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *databasesClient) Declare(ctx context.Context, in *DeclareDatabaseRequest, opts ...grpc.CallOption) (*DeclareDatabaseResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DeclareDatabaseResponse)
+	err := c.cc.Invoke(ctx, Databases_Declare_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // DatabasesServer is the server API for Databases service.
 // All implementations must embed UnimplementedDatabasesServer
 // for forward compatibility.
@@ -119,6 +158,12 @@ type DatabasesServer interface {
 	Import(grpc.ClientStreamingServer[ImportDatabaseRequest, DatabaseNotes]) error
 	// Drop removes the entry, and then the data.
 	Drop(context.Context, *DatabaseRequest) (*DatabaseNotes, error)
+	// Permission returns what Secrets may ask for. The node answers itself, from memory.
+	Permission(context.Context, *DatabasePermissionRequest) (*DatabasePermission, error)
+	// Permit changes that.
+	Permit(context.Context, *PermitDatabasesRequest) (*DatabasePermission, error)
+	// Declare handles a labeled Secret. A refusal is a response, and an error means that it can be repeated.
+	Declare(context.Context, *DeclareDatabaseRequest) (*DeclareDatabaseResponse, error)
 	mustEmbedUnimplementedDatabasesServer()
 }
 
@@ -143,6 +188,15 @@ func (UnimplementedDatabasesServer) Import(grpc.ClientStreamingServer[ImportData
 }
 func (UnimplementedDatabasesServer) Drop(context.Context, *DatabaseRequest) (*DatabaseNotes, error) {
 	return nil, status.Error(codes.Unimplemented, "method Drop not implemented")
+}
+func (UnimplementedDatabasesServer) Permission(context.Context, *DatabasePermissionRequest) (*DatabasePermission, error) {
+	return nil, status.Error(codes.Unimplemented, "method Permission not implemented")
+}
+func (UnimplementedDatabasesServer) Permit(context.Context, *PermitDatabasesRequest) (*DatabasePermission, error) {
+	return nil, status.Error(codes.Unimplemented, "method Permit not implemented")
+}
+func (UnimplementedDatabasesServer) Declare(context.Context, *DeclareDatabaseRequest) (*DeclareDatabaseResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Declare not implemented")
 }
 func (UnimplementedDatabasesServer) mustEmbedUnimplementedDatabasesServer() {}
 func (UnimplementedDatabasesServer) testEmbeddedByValue()                   {}
@@ -244,6 +298,60 @@ func _Databases_Drop_Handler(srv interface{}, ctx context.Context, dec func(inte
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Databases_Permission_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DatabasePermissionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DatabasesServer).Permission(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Databases_Permission_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DatabasesServer).Permission(ctx, req.(*DatabasePermissionRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Databases_Permit_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PermitDatabasesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DatabasesServer).Permit(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Databases_Permit_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DatabasesServer).Permit(ctx, req.(*PermitDatabasesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Databases_Declare_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DeclareDatabaseRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DatabasesServer).Declare(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Databases_Declare_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DatabasesServer).Declare(ctx, req.(*DeclareDatabaseRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Databases_ServiceDesc is the grpc.ServiceDesc for Databases service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -266,6 +374,18 @@ var Databases_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Drop",
 			Handler:    _Databases_Drop_Handler,
+		},
+		{
+			MethodName: "Permission",
+			Handler:    _Databases_Permission_Handler,
+		},
+		{
+			MethodName: "Permit",
+			Handler:    _Databases_Permit_Handler,
+		},
+		{
+			MethodName: "Declare",
+			Handler:    _Databases_Declare_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -92,6 +92,9 @@ func CheckLocaleChanges(
 
 // NewForm returns something in the applications that 0.7.0 refuses; "" if there is nothing.
 func NewForm(cfg config.Node) string {
+	if cfg.Applications.InvolveNamespaces() {
+		return "databases for namespaces"
+	}
 	if cfg.Applications.AutomaticTLS() {
 		return "automatic TLS (which --accept-plain-text turns off)"
 	}

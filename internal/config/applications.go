@@ -29,6 +29,8 @@ type Applications struct {
 	PlainTextFrom []string `yaml:"plain_text_from,omitempty"`
 	// From are the networks from which applications may connect; empty: all.
 	From []string `yaml:"from,omitempty"`
+	// Requests lets labeled Secrets add to Databases.
+	Requests DatabaseRequests `yaml:"requests,omitempty"`
 	// Databases are created if they don't exist. A database that is removed from the list is kept,
 	// but can't be reached anymore.
 	Databases []Application `yaml:"databases,omitempty"`
@@ -39,6 +41,8 @@ type Application struct {
 	// Name is the database's name. User is the role's; "" is the same as Name.
 	Name string `yaml:"name"`
 	User string `yaml:"user,omitempty"`
+	// Namespace owns the database: a labeled Secret in it gets the credentials. "": only the operator does.
+	Namespace string `yaml:"namespace,omitempty"`
 	// PasswordFile contains the password, or PostgreSQL's verifier for it. It must exist on both
 	// nodes.
 	PasswordFile string `yaml:"password_file"`
@@ -72,7 +76,7 @@ const (
 // Enabled reports whether any key is set.
 func (a Applications) Enabled() bool {
 	hasList := len(a.Listen)+len(a.Databases)+len(a.From)+len(a.PlainTextFrom) > 0
-	return a.Port != 0 || hasList || a.AcceptPlainText || a.TLS() != ClientTLS{}
+	return a.Port != 0 || hasList || a.AcceptPlainText || a.TLS() != ClientTLS{} || !a.Requests.IsZero()
 }
 
 // AutomaticTLS reports whether each server offers TLS with a key of its own, and admits plain text only
@@ -151,6 +155,7 @@ func (m *fieldErrors) applications(n *Node) {
 		m.add("applications.plain_text_from", "has no effect with cert_file or accept_plain_text: remove it")
 	}
 	m.databases(n)
+	m.databaseRequests(a)
 }
 
 func (m *fieldErrors) databases(n *Node) {
