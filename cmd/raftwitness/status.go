@@ -108,6 +108,9 @@ func printClusters(all []statuspage.Cluster, wide bool, stdout io.Writer) error 
 		t.Lines("site ", c.Site)
 		t.Lines("cluster ", c.ID)
 		t.Overview(overviewOf(c, now), now)
+		if wide {
+			t.Details(c.Overview.Details)
+		}
 	}
 
 	_, err := io.WriteString(stdout, t.String())
@@ -124,7 +127,7 @@ func overviewOf(c statuspage.Cluster, now time.Time) overview.Overview {
 }
 
 func exitCodeFor(c statuspage.Cluster, check bool) int {
-	healthy := c.State == statuspage.Good && c.Conditions.Healthy()
+	healthy := c.State == overview.Good && c.Conditions.Healthy()
 	switch {
 	case !c.Conditions.Serving():
 		return exitNotServing

@@ -96,3 +96,22 @@ func TestStatus_CheckFailsForEachProblem(t *testing.T) {
 		}
 	}
 }
+
+func TestPrintClusters_WideAddsDetails(t *testing.T) {
+	var c statuspage.Cluster
+	c.Show(healthtest.Datastore(true, true), overview.Facts{
+		Members: []overview.Member{{Name: "a", Version: "0.8.0"}}, Record: overview.Record{Epoch: 4},
+	})
+
+	for _, wide := range []bool{false, true} {
+		var out bytes.Buffer
+		if err := printClusters([]statuspage.Cluster{c}, wide, &out); err != nil {
+			t.Fatal(err)
+		}
+		for _, detail := range []string{"a: version 0.8.0", "epoch 4"} {
+			if strings.Contains(out.String(), detail) != wide {
+				t.Errorf("wide: %v, but showing %q is %v:\n%s", wide, detail, !wide, &out)
+			}
+		}
+	}
+}

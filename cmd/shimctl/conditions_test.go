@@ -77,7 +77,7 @@ func TestConditions_EveryCodeOnEverySurface(t *testing.T) {
 					t.Errorf("%s lacks one of %q:\n%s", name, s.want, s.text)
 				}
 			}
-			if (page.State != statuspage.Good) != problem || (page.State == statuspage.Bad) != check.Impact.IsOutage() {
+			if (page.State != overview.Good) != problem || (page.State == overview.Bad) != check.Impact.IsOutage() {
 				t.Errorf("the page is %s", page.State)
 			}
 		})

@@ -1,11 +1,5 @@
 package monitor
 
-import (
-	"fmt"
-	"io"
-	"strings"
-)
-
 // Type is a Prometheus metric type.
 type Type string
 
@@ -25,21 +19,4 @@ type Metric struct {
 	Labels []string
 	// Source says when or where the metric exists; "": always.
 	Source string
-}
-
-// WriteTable writes the metrics as a Markdown table.
-func WriteTable(w io.Writer, metrics []Metric) {
-	fmt.Fprintln(w, "| metric | type | labels | meaning |")
-	fmt.Fprintln(w, "|---|---|---|---|")
-	for _, m := range metrics {
-		labels := ""
-		if len(m.Labels) > 0 {
-			labels = "`" + strings.Join(m.Labels, "`, `") + "`"
-		}
-		help := strings.ReplaceAll(m.Help, "|", `\|`)
-		if m.Source != "" {
-			help += ". *" + m.Source + "*"
-		}
-		fmt.Fprintf(w, "| `%s` | %s | %s | %s |\n", m.Name, m.Type, labels, help)
-	}
 }

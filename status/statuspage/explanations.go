@@ -33,9 +33,15 @@ func (c *Cluster) explain(manual health.Manual) {
 			cause := &causes[i]
 			cause.Summary = manual.Locate(cause.Summary)
 			cause.Do = locate(manual, cause.Do)
+			cause.Fallbacks = locate(manual, cause.Fallbacks)
 			cause.Consequences = locate(manual, cause.Consequences)
 			cause.Details = locate(manual, cause.Details)
 		}
+	}
+	for i := range c.Overview.Plans {
+		plan := &c.Overview.Plans[i]
+		plan.Do = locate(manual, plan.Do)
+		plan.Fallbacks = locate(manual, plan.Fallbacks)
 	}
 }
 

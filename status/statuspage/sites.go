@@ -13,9 +13,9 @@ import (
 type Site struct {
 	ID string `json:"id"`
 	// Name is "" if the site has none.
-	Name     string `json:"name,omitempty"`
-	State    State  `json:"state"`
-	Headline string `json:"headline"`
+	Name     string         `json:"name,omitempty"`
+	State    overview.State `json:"state"`
+	Headline string         `json:"headline"`
 	// Cause is that of the worst problem, if there is one.
 	Cause string `json:"cause,omitempty"`
 	// Since is as in Cluster.
@@ -41,7 +41,7 @@ func (s *Site) Show(r health.Report, f overview.Facts) {
 
 // SortSites puts the worst first, and sorts equal ones by name.
 func SortSites(all []Site) {
-	order := []State{Bad, Warn, Unknown, Good}
+	order := []overview.State{overview.Bad, overview.Warn, overview.Unknown, overview.Good}
 	slices.SortFunc(all, func(a, b Site) int {
 		return cmp.Or(
 			slices.Index(order, a.State)-slices.Index(order, b.State),

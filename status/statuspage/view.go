@@ -12,16 +12,6 @@ import (
 	"kineshim/status/overview"
 )
 
-// State selects a color and a symbol.
-type State = overview.State
-
-const (
-	Good    = overview.Good
-	Warn    = overview.Warn
-	Bad     = overview.Bad
-	Unknown = overview.Unknown
-)
-
 // View is what the page shows. All texts are plain text.
 type View struct {
 	// Node is the machine that answers, and Version what it runs.
@@ -44,7 +34,7 @@ type Cluster struct {
 	// Site is the cluster's name on a witness; "": none.
 	Site string `json:"site,omitempty"`
 	// State is that of the overview. raftwitness status --check of 0.7.0 reads it here.
-	State    State             `json:"state"`
+	State    overview.State    `json:"state"`
 	Overview overview.Overview `json:"overview"`
 	// Since is when the cluster entered the headline's state, in Unix milliseconds; 0: not known.
 	Since int64 `json:"since,omitempty"`

@@ -15,6 +15,7 @@ import (
 	"kineshim/status/alarm"
 	"kineshim/status/collector"
 	"kineshim/status/healthtest"
+	"kineshim/status/overview"
 	"kineshim/status/statuspage"
 	"kineshim/status/statuspage/pagetest"
 	"kineshim/status/witnesschecks"
@@ -49,8 +50,8 @@ func TestSeen_TrustsTheServers(t *testing.T) {
 	}}
 	s := raftwitness.Status{LeaderName: "a"}
 	unarmed := healthtest.Datastore(true, false)
-	if c := seen(paired, s, unarmed, unarmed); c.State != statuspage.Warn || c.Conditions.Armed() ||
-		c.Conditions.Why()[0] != healthtest.Detail || c.Overview.IfLost[0].State != statuspage.Bad {
+	if c := seen(paired, s, unarmed, unarmed); c.State != overview.Warn || c.Conditions.Armed() ||
+		c.Conditions.Why()[0] != healthtest.Detail || c.Overview.IfLost[0].State != overview.Bad {
 		t.Errorf("%+v", c)
 	}
 	if c := seen(paired, s, unarmed, healthtest.Datastore(false, false)); !c.Conditions.Serving() {
@@ -73,17 +74,17 @@ func TestSeen_ShowsPrimary(t *testing.T) {
 		record   *record.Record
 		leader   string
 		heard    time.Duration
-		state    statuspage.State
+		state    overview.State
 		headline string
 		do, b    string // what to do, and the datastore of b
 	}{
-		"armed, but unconfirmed": {&paired, "a", 0, statuspage.Unknown, "a is the primary", "", "unknown"},
-		"solo": {solo, "a", 0, statuspage.Warn, "a is the primary",
+		"armed, but unconfirmed": {&paired, "a", 0, overview.Unknown, "a is the primary", "", "unknown"},
+		"solo": {solo, "a", 0, overview.Warn, "a is the primary",
 			"on a: shimctl status", "unknown"},
-		"both are silent": {solo, "a", time.Minute, statuspage.Bad,
+		"both are silent": {solo, "a", time.Minute, overview.Bad,
 			unavailable, "on a: systemctl status kineshim", "unreachable"},
-		"a is lost, b lacks writes": {solo, "b", 0, statuspage.Bad, unavailable, "on b: shimctl status", "unknown"},
-		"b is about to take over": {&paired, "b", 0, statuspage.Bad, unavailable,
+		"a is lost, b lacks writes": {solo, "b", 0, overview.Bad, unavailable, "on b: shimctl status", "unknown"},
+		"b is about to take over": {&paired, "b", 0, overview.Bad, unavailable,
 			"on b: shimctl status", "unknown"},
 	} {
 		reports := map[string]health.Report{}
@@ -109,7 +110,7 @@ func TestSeen_RemoteWitnessClaimsNoOutage(t *testing.T) {
 	c := seen(r, silent, nil, nil)
 	codes := c.Conditions.Problems().Keys()
 	wantCodes := []string{"datastore_unavailable", "member_unreachable (a)", "member_unreachable (b)"}
-	if c.State != statuspage.Bad || c.Conditions.Serving() || !slices.Equal(codes, wantCodes) {
+	if c.State != overview.Bad || c.Conditions.Serving() || !slices.Equal(codes, wantCodes) {
 		t.Errorf("state %s, codes %q; want those of a witness on site", c.State, codes)
 	}
 	if len(c.Overview.Causes) != 1 || !strings.Contains(c.Overview.Causes[0].Do[0], "uplink") {
@@ -140,7 +141,7 @@ func TestSeen_ShowsProbes(t *testing.T) {
 		s := raftwitness.Status{LeaderName: "a", Probes: map[string]probe{"w": c.own, "b": c.standby}}
 		got := seen(paired, s, mute, mute)
 		why := got.Conditions.Why()
-		if got.State != statuspage.Warn || len(why) != 1 || !strings.HasSuffix(why[0], "cause") {
+		if got.State != overview.Warn || len(why) != 1 || !strings.HasSuffix(why[0], "cause") {
 			t.Errorf("%s: %s, %q", name, got.State, why)
 		}
 	}

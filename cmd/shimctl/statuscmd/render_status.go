@@ -19,7 +19,7 @@ func renderStatus(st *proto.StatusResponse, columns int, wide bool) string {
 	if t.Shortens(o) {
 		return t.String()
 	}
-	t.Details(o.Details, wide)
+	t.Details(o.Details)
 
 	if len(o.Causes)+len(o.Notices) > 0 {
 		t.Lines("", "To look up a code: shimctl explain CODE")

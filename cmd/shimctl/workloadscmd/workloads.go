@@ -24,7 +24,6 @@ import (
 	"kineshim/proto"
 	"kineshim/status/overview"
 	"kineshim/status/overview/terminal"
-	"kineshim/status/statustext"
 )
 
 // kubernetesGrace is the extra time for a request for which the node calls Kubernetes.
@@ -147,8 +146,8 @@ func renderWorkloads(out io.Writer, r *proto.WorkloadsReport, report health.Repo
 			fmt.Fprintln(table, "  WORKLOAD\tPODS\tREADY ELSEWHERE\tOUTCOME")
 		}
 		for _, w := range s.GetWorkloads() {
-			fmt.Fprintf(table, "  %s\t%d\t%d\t%s\n", statustext.WorkloadTitle(w), w.GetPods(), w.GetReadyElsewhere(),
-				strings.ReplaceAll(statustext.WorkloadOutcome(w), "\t", " "))
+			fmt.Fprintf(table, "  %s\t%d\t%d\t%s\n", workloadTitle(w), w.GetPods(), w.GetReadyElsewhere(),
+				strings.ReplaceAll(workloadOutcome(w), "\t", " "))
 		}
 	}
 	return table.Flush()

@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"kineshim/integration/harness/cluster"
+	"kineshim/status/overview"
 	"kineshim/status/statuspage"
 	"kineshim/testkit/baresite"
 )
@@ -71,13 +72,13 @@ func (b *bench) healthySites(ctx context.Context) (count int, err error) {
 	if err := json.NewDecoder(body).Decode(&view); err != nil {
 		return 0, err
 	}
-	states := map[string]statuspage.State{}
+	states := map[string]overview.State{}
 	for _, line := range view.Sites {
 		states[line.ID] = line.State
 	}
 
 	for _, site := range b.online {
-		if site.ReachesWitness() && states[site.ID] == statuspage.Good {
+		if site.ReachesWitness() && states[site.ID] == overview.Good {
 			count++
 		}
 	}

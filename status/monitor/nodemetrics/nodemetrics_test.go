@@ -3,6 +3,8 @@ package nodemetrics
 import (
 	"bytes"
 	"flag"
+	"fmt"
+	"io"
 	"net/http/httptest"
 	"os"
 	"regexp"
@@ -256,7 +258,7 @@ func TestMetricsAreDocumented(t *testing.T) {
 	for name, metrics := range map[string][]monitor.Metric{"kineshim": Metrics(),
 		"raftwitness": monitor.WitnessMetrics()} {
 		var table bytes.Buffer
-		monitor.WriteTable(&table, metrics)
+		writeTable(&table, metrics)
 		begin, end := []byte("<!-- metrics of "+name+" -->\n"), []byte("<!-- end of metrics of "+name+" -->")
 		from, to := bytes.Index(now, begin), bytes.Index(now, end)
 		if from < 0 || to < from {
@@ -272,5 +274,22 @@ func TestMetricsAreDocumented(t *testing.T) {
 		}
 	default:
 		t.Errorf("%s is not what the code says: run go test ./status/monitor/nodemetrics -update", docsPath)
+	}
+}
+
+// writeTable writes the metrics as a Markdown table.
+func writeTable(w io.Writer, metrics []monitor.Metric) {
+	fmt.Fprintln(w, "| metric | type | labels | meaning |")
+	fmt.Fprintln(w, "|---|---|---|---|")
+	for _, m := range metrics {
+		labels := ""
+		if len(m.Labels) > 0 {
+			labels = "`" + strings.Join(m.Labels, "`, `") + "`"
+		}
+		help := strings.ReplaceAll(m.Help, "|", `\|`)
+		if m.Source != "" {
+			help += ". *" + m.Source + "*"
+		}
+		fmt.Fprintf(w, "| `%s` | %s | %s | %s |\n", m.Name, m.Type, labels, help)
 	}
 }

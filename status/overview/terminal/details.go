@@ -10,15 +10,15 @@ import (
 	"kineshim/status/overview"
 )
 
-// Details writes what follows the table of machines. wide adds the internals.
-func (t *Text) Details(d overview.Details, wide bool) {
+// Details writes what follows the table of machines. Wide adds the internals.
+func (t *Text) Details(d overview.Details) {
 	var addresses [][]string
 	for _, a := range d.Addresses {
 		addresses = append(addresses, []string{a.Address, a.On})
 	}
 	t.table("VIP\tON", addresses)
 
-	if wide {
+	if t.Wide {
 		var replicas [][]string
 		for _, r := range d.Replicas {
 			replicas = append(replicas, []string{r.Name, r.Role, r.Health, r.LSN, r.Lag, r.Timeline, r.Lease, r.Gate})
@@ -29,7 +29,7 @@ func (t *Text) Details(d overview.Details, wide bool) {
 	t.WriteString("\n")
 	t.Lines("now: ", d.Busy)
 	t.Lines("", d.Notes...)
-	if wide {
+	if t.Wide {
 		t.Lines("", d.Internals...)
 		t.Lines("", d.Backup...)
 	}

@@ -2,11 +2,9 @@
 package terminal
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"kineshim/internal/cli/termsafe"
@@ -105,14 +103,9 @@ func applications(o overview.Overview) []string {
 }
 
 func (t *Text) machines(machines []overview.Machine) {
-	w := tabwriter.NewWriter(t, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "\nMACHINE\tROLE\tDATASTORE\tK3S\tDISK\tPOWER SWITCH")
+	var rows [][]string
 	for _, m := range machines {
-		cells := []string{m.Name, m.Role, m.Datastore.Text, m.K3s.Text, m.Disk.Text, m.Power.Text}
-		for i, cell := range cells {
-			cells[i] = cmp.Or(termsafe.Line(cell), "-")
-		}
-		fmt.Fprintln(w, strings.Join(cells, "\t"))
+		rows = append(rows, []string{m.Name, m.Role, m.Datastore.Text, m.K3s.Text, m.Disk.Text, m.Power.Text})
 	}
-	_ = w.Flush() // to a strings.Builder
+	t.table("MACHINE\tROLE\tDATASTORE\tK3S\tDISK\tPOWER SWITCH", rows)
 }

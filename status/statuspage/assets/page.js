@@ -31,10 +31,13 @@ const icon = (state) => make("span", { class: "icon " + state, "aria-hidden": "t
 const marked = (state, ...text) => make("div", { class: "cell " + state }, icon(state), make("span", {}, ...text));
 const cell = (c) => (c.text === "-" ? faint("–") : marked(c.state, commands(c.text)));
 const fold = (id, title, ...children) => make("details", { id }, make("summary", {}, title), ...children);
+// inParts marks an element whose children are updated one by one, because some of them change often.
+const inParts = (e) => Object.assign(e, { parts: [...e.children] });
 
-// commands sets what follows a colon in a code font, if that is a command and not a sentence about one.
+// commands sets what follows a colon or a parenthesis in a code font, unless it is a sentence about a command.
 function commands(text) {
-  const parts = text.split(/(: )((?:sudo|shimctl|systemctl|journalctl|kubectl) [\w =\/&-]*\w)(?=$|[.,;] | \()/);
+  const parts = text.split(
+    /(: |\()((?:sudo|shimctl|systemctl|journalctl|kubectl) (?:[\w =\/&-]|\.\w)*\w)(?=$|[.,;] | \(|\))/);
   return parts.map((part, i) => (i % 3 === 2 && !/ (the|shows|there)\b/.test(part) ? make("code", {}, part) : part));
 }
 
@@ -58,32 +61,55 @@ function explanation(e, title) {
 // A key is a code, and perhaps a member's name after a space.
 const keysOf = (code, keys) => some(keys).filter((key) => key.split(" ")[0] === code);
 
+const steps = (label, all) => [label, "steps", some(all).map(commands)];
+
+// hasPlans reports whether the plans stand in for a cause's consequences, and come before its last resorts:
+// volumes are restored before their server is replaced.
+const hasPlans = (o, c) => c.state === "bad" && some(o.plans).length > 0;
+
 // cause explains its own codes, and then those in doubts.
 function cause(cluster, c, doubts) {
   const own = some(cluster.explanations).filter((e) => keysOf(e.code, c.codes).length);
-  return make("section", { class: "cause" }, make("h3", {}, c.summary),
-    labeled(["do", "steps", some(c.do).map(commands)], ["also", "faint", c.consequences]),
-    fold(`cause-${cluster.id}-${c.summary}`, "Details", labeled(["why", "raw", c.details]),
+  const also = ["also", "faint", c.consequences];
+  const why = ["why", "raw", c.details];
+  const orElse = steps("or else", c.fallbacks);
+  const [shown, folded] = hasPlans(cluster.overview, c) ? [[], [also, why]] : [[also], [why, orElse]];
+
+  return make("section", { class: "cause" }, make("h3", {}, c.summary), labeled(steps("do", c.do), ...shown),
+    fold(`cause-${cluster.id}-${c.summary}`, "Details", labeled(...folded),
       own.map((e) => explanation(e, keysOf(e.code, c.codes).join(", "))),
       doubts.map((e) => explanation(e, e.code + " has no result. If it fails:"))));
 }
 
-// causes lists the checks without a result under the last problem.
-function causes(cluster) {
-  const problems = some(cluster.overview.causes);
-  const all = [...problems, ...some(cluster.overview.notices)];
-  const failing = all.flatMap((c) => some(c.codes));
+// plans says what happens to the applications that are down.
+function plans(cluster) {
+  const o = cluster.overview;
+  if (!some(o.plans).length) return [];
+
+  const plan = (p) => make("div", { class: "plan" },
+    marked(p.state, make("strong", {}, some(p.applications).join(", ")), ": " + p.fate), labeled(steps("do", p.do)));
+  const fallbacks = [...o.plans, ...some(o.causes).filter((c) => hasPlans(o, c))].flatMap((p) => some(p.fallbacks));
+  return [inParts(make("section", { class: "cause" }, make("h3", {}, "Applications that are down"), o.plans.map(plan),
+    fallbacks.length ? fold("plans-" + cluster.id, "If that doesn't help", labeled(steps("do", fallbacks))) : null))];
+}
+
+// problems returns the causes, the plans and the notices. The last cause lists the checks without a result.
+function problems(cluster) {
+  const causes = some(cluster.overview.causes);
+  const notices = some(cluster.overview.notices);
+  const failing = [...causes, ...notices].flatMap((c) => some(c.codes));
   const doubts = some(cluster.explanations).filter((e) => !keysOf(e.code, failing).length);
-  return all.map((c, i) => cause(cluster, c, i === problems.length - 1 ? doubts : []));
+  return [...causes.map((c, i) => cause(cluster, c, i === causes.length - 1 ? doubts : [])), ...plans(cluster),
+    ...notices.map((c) => cause(cluster, c, []))];
 }
 
 function banner(cluster) {
   const o = cluster.overview;
-  return make("section", { class: "banner " + o.state },
+  return inParts(make("section", { class: "banner " + o.state },
     make("div", { class: "headline" }, icon(o.state), make("div", {}, make("h1", {}, o.headline),
       cluster.since ? faint("since ", when(cluster.since)) : null,
       o.details.busy ? faint("In progress: " + o.details.busy) : null)),
-    causes(cluster));
+    problems(cluster)));
 }
 
 // table returns a heading and a table, or nothing without rows. On a phone, each cell has its column's name.
@@ -118,6 +144,7 @@ function internals(d) {
 function details(cluster) {
   const o = cluster.overview;
   const outcomes = some(o.ifLost).map((f) => marked(f.state, make("strong", {}, `If ${f.machine} fails: `), f.text));
+  const outlook = some(o.plans).length ? "Plan, or if that server fails" : "If that server fails";
   return [
     make("dl", { class: "answers" },
       make("dt", {}, "Applications"), make("dd", {}, cell(o.running)),
@@ -128,10 +155,10 @@ function details(cluster) {
     table("Machines", ["Machine", "Role", "Datastore", "k3s", "Disk", "Power switch"], some(o.machines).map(machine)),
     some(o.details.addresses).map((a) => faint(`Virtual address ${a.address}: ${a.on}`)),
     some(o.details.notes).map((note) => faint(note)),
-    table("Applications", ["Application", "State", "Runs on", "If that server fails", "Volumes"],
+    table("Applications", ["Application", "State", "Runs on", outlook, "Volumes"],
       some(o.applications).map(application)),
     make("h2", {}, "History"), make("ol", { class: "history", id: "history-" + cluster.id }),
-    fold("internals-" + cluster.id, "Replication, backup and versions", make("div", { id: "internals" })),
+    inParts(fold("internals-" + cluster.id, "Replication, backup and versions", ...internals(o.details))),
   ].flat();
 }
 
@@ -172,9 +199,10 @@ function keepingPlace(change) {
 function update(parent, children) {
   children.forEach((child, i) => {
     const old = parent.children[i];
-    child.source = child.outerHTML;
+    child.source = (child.parts ? child.cloneNode() : child).outerHTML;
     if (!old) parent.append(child);
     else if (old.source !== child.source) old.replaceWith(child);
+    if (child.parts) update(parent.children[i], child.parts);
   });
   while (parent.children.length > children.length) parent.lastChild.remove();
 }
@@ -219,8 +247,6 @@ function showView(view) {
   keepingPlace(() => {
     update(byId("clusters"), content);
     showHistory();
-    // Updated separately, because a click is lost if the section is replaced under the pointer.
-    if (byId("internals")) update(byId("internals"), internals(cluster.overview.details));
   });
 
   const worst = (sites[0] || cluster || { state: "unknown" }).state;

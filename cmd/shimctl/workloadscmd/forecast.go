@@ -1,4 +1,4 @@
-package statustext
+package workloadscmd
 
 import (
 	"fmt"
@@ -8,13 +8,13 @@ import (
 	"kineshim/proto"
 )
 
-// WorkloadTitle names the workload, such as "Deployment shop/till".
-func WorkloadTitle(w *proto.WorkloadForecast) string {
+// workloadTitle names the workload, such as "Deployment shop/till".
+func workloadTitle(w *proto.WorkloadForecast) string {
 	return fmt.Sprintf("%s %s/%s", w.GetKind(), w.GetNamespace(), w.GetName())
 }
 
-// WorkloadOutcome is the outcome, with its reason, obstacles, data and warnings.
-func WorkloadOutcome(w *proto.WorkloadForecast) string {
+// workloadOutcome is the outcome, with its reason, obstacles, data and warnings.
+func workloadOutcome(w *proto.WorkloadForecast) string {
 	text := w.GetOutcome()
 	if w.GetReason() != "" {
 		text += " (" + w.GetReason() + ")"
