@@ -87,6 +87,10 @@ func (s outageScreens) checkScreen(check rule) {
 		check("a dead server has one step", state == dead, strings.Count(s.short, "check the power") == 1)
 	}
 
+	for _, cause := range s.overview.Causes {
+		check("each cause has a step of its own", true, len(cause.Do) > 0)
+	}
+
 	for _, step := range s.alarmSteps {
 		check("alarms have no command that the status lacks", strings.Contains(step, "shimctl"),
 			strings.Contains(s.wide, step))

@@ -58,12 +58,14 @@ func plansOf(r health.Report, said lines) (all []Plan) {
 	return all
 }
 
-func (v view) application(a appstatus.Application) Application {
+func (v view) application(a appstatus.Application, plans []Plan) Application {
 	row := Application{Name: a.Name, Health: Cell{Warn, string(a.State)}, On: a.On, IfLost: unused}
 	switch {
 	case a.State == appstatus.AppDown:
 		row.Health.State = Bad
-		row.IfLost = Cell{Bad, a.Plan}
+		if i := slices.IndexFunc(plans, func(p Plan) bool { return slices.Contains(p.Applications, a.Name) }); i >= 0 {
+			row.IfLost = Cell{plans[i].State, plans[i].Fate}
+		}
 	case a.State == appstatus.AppUnknown || !v.works():
 		row.Health = unknown
 	case a.State == appstatus.AppUp:

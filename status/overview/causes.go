@@ -26,7 +26,7 @@ func (v view) causes(said lines) (problems, notices []Cause) {
 	for _, root := range roots {
 		group := groups[root.Key()]
 		cause := describe(root, group, said)
-		cause.Do, cause.Fallbacks = splitSteps(group, said.fresh(v.steps(root, group)...))
+		cause.Do, cause.Fallbacks = splitSteps(slices.Concat(group, v.Problems()), said.fresh(v.steps(root, group)...))
 		if group[0].Impact == health.Notice {
 			notices = append(notices, cause)
 		} else {
@@ -85,7 +85,9 @@ func (v view) parents(c health.Condition) (all health.Report) {
 		return health.Report{v.Get(healthcode.KubernetesUnreachable, c.Subject)}
 	case healthcode.TakeoverBlocked:
 		return health.Report{v.Get(healthcode.MemberUnreachable, v.witness())}
-	case healthcode.AddressWithoutNode, healthcode.PodsWaiting, healthcode.PodsPending, healthcode.PodsPinned, healthcode.VolumeSingleCopy:
+	case healthcode.AddressWithoutNode:
+		return health.Report{v.Get(healthcode.NodeNotReady, v.Primary)}
+	case healthcode.PodsWaiting, healthcode.PodsPending, healthcode.PodsPinned, healthcode.VolumeSingleCopy:
 		for _, code := range []health.Code{healthcode.NodeNotReady, healthcode.MemberUnreachable} {
 			for _, server := range v.servers() {
 				all = append(all, v.Get(code, server))
@@ -174,11 +176,9 @@ func (v view) steps(root health.Condition, group health.Report) []string {
 
 // splitSteps sets the fallbacks apart, unless no other step is left. A step that any of the conditions
 // needs is none.
-func splitSteps(group health.Report, steps []string) (do, fallbacks []string) {
+func splitSteps(conditions health.Report, steps []string) (do, fallbacks []string) {
 	for _, step := range steps {
-		isNeeded := slices.ContainsFunc(group, func(c health.Condition) bool {
-			return slices.Contains(c.Steps(), step)
-		})
+		isNeeded := slices.ContainsFunc(conditions, func(c health.Condition) bool { return slices.Contains(c.Steps(), step) })
 		if isNeeded {
 			do = append(do, step)
 		} else {

@@ -70,7 +70,7 @@ func New(r health.Report, f Facts) Overview {
 		}
 	}
 	for _, a := range f.Applications.Rows {
-		o.Applications = append(o.Applications, v.application(a))
+		o.Applications = append(o.Applications, v.application(a, o.Plans))
 	}
 	return o
 }
