@@ -20,7 +20,7 @@ func TestAdvice_TellsARestartFromAHang(t *testing.T) {
 			all += page(nil, r.HTTPURL(node)+"/status/view.json") + "\n"
 		}
 		for _, node := range cluster.DataNodes {
-			out, _ := r.shimctlCommand(ctx, node, "status").CombinedOutput() // it fails unless failover is armed
+			out, _ := r.shimctlCommand(ctx, node, "status", "--wide").CombinedOutput() // it fails unless armed
 			all += string(out)
 		}
 		return all

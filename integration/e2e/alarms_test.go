@@ -109,7 +109,7 @@ func TestAlarms_AreSentOnce(t *testing.T) {
 	if silence := d.silence(); silence > longEnough {
 		t.Errorf("no heartbeat for %v, although the datastore is available again", silence)
 	}
-	if out := witnessStatus(ctx, r.Cluster); strings.Contains(out, "alarm delivery") {
+	if out := witnessStatus(ctx, r.Cluster, "--wide"); strings.Contains(out, "alarm delivery") {
 		t.Errorf("the failure was not cleared:\n%s", out)
 	}
 	// It was off throughout, and only the witness saw the outage.
@@ -140,8 +140,9 @@ func (d *deadMansSwitch) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func (d *deadMansSwitch) silence() time.Duration { return time.Since(*d.last.Load()) }
 
-func witnessStatus(ctx context.Context, c *cluster.Cluster) string {
-	status := exec.CommandContext(ctx, shared.binaries.Raftwitness, "status", "--config", filepath.Join(c.Dir(), "w.yaml"))
+func witnessStatus(ctx context.Context, c *cluster.Cluster, flags ...string) string {
+	args := append([]string{"status", "--config", filepath.Join(c.Dir(), "w.yaml")}, flags...)
+	status := exec.CommandContext(ctx, shared.binaries.Raftwitness, args...)
 	out, _ := status.CombinedOutput() // the exit code reflects the cluster's state
 	return string(out)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -97,29 +98,41 @@ func (o outage) leaveStandbyBehind(alsoLost ...string) {
 	o.start(o.t, o.second)
 }
 
-// plan returns the member's printed steps, once a last resort with this ending precedes the emergency page.
+// plan returns the steps of the member's short status, and then those that --wide adds. It waits until a
+// last resort with this ending precedes the emergency page.
 func (o outage) plan(member, ending string) (steps []string) {
-	var status string
+	var short, wide string
 	o.eventually(o.t, "the plan of "+member, func(ctx context.Context) error {
-		if member == cluster.Witness {
-			status = witnessStatus(ctx, o.Cluster)
-		} else {
-			status, _ = o.run(ctx, member, "", "status") // it fails in an outage
-		}
+		short, wide = o.status(ctx, member), o.status(ctx, member, "--wide")
 
-		steps = strings.Split(strings.TrimPrefix(printedSteps.FindString(status), "  do:   "), "\n        ")
+		steps = stepsIn(wide)
 		last := len(steps) - 1
 		if last < 2 || !strings.HasSuffix(steps[last-1], ending) || !strings.HasSuffix(steps[last], "emergency.md") {
-			return fmt.Errorf("want %q, and then the emergency page:\n%s", ending, status)
+			return fmt.Errorf("want %q, and then the emergency page:\n%s", ending, wide)
+		}
+		if first := stepsIn(short); len(first) >= last || !slices.Equal(first, steps[:len(first)]) {
+			return fmt.Errorf("want the first of the steps %q, without the last resort:\n%s", steps, short)
 		}
 		return nil
 	})
 
-	o.t.Logf("the status on %s:\n%s", member, status)
-	if !bringsBack.MatchString(steps[0]) || strings.Contains(status, "this node") {
+	o.t.Logf("the status on %s:\n%s\nwith --wide:\n%s", member, short, wide)
+	if !bringsBack.MatchString(steps[0]) || strings.Contains(short+wide, "this node") {
 		o.t.Fatal("the plan must begin with the safe step, and name the servers")
 	}
 	return steps
+}
+
+func (o outage) status(ctx context.Context, member string, flags ...string) string {
+	if member == cluster.Witness {
+		return witnessStatus(ctx, o.Cluster, flags...)
+	}
+	status, _ := o.run(ctx, member, "", append([]string{"status"}, flags...)...) // it fails in an outage
+	return status
+}
+
+func stepsIn(status string) []string {
+	return strings.Split(strings.TrimPrefix(printedSteps.FindString(status), "  do:   "), "\n        ")
 }
 
 func (o outage) followSafeStep(steps []string) {

@@ -250,7 +250,7 @@ func TestOpenSavepoints_PrintedRemedyReplacesLostPrimary(t *testing.T) {
 
 	var remedy []string
 	r.eventually(t, "the status prints a remedy", func(context.Context) error {
-		printed, _ := r.shimctlCommand(ctx, standby, "status").CombinedOutput() // it fails during an outage
+		printed, _ := r.shimctlCommand(ctx, standby, "status", "--wide").CombinedOutput() // it fails in an outage
 		remedy = strings.Fields(string(regexp.MustCompile(`shimctl\s+promote\s+\S+\s+--force`).Find(printed)))
 		if len(remedy) == 0 {
 			return errors.New(string(printed))

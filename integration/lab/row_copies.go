@@ -129,8 +129,16 @@ func (t *Trial) answersNoRead(node string) {
 }
 
 // advises checks the remedy that shimctl status prints. That fails, since the cluster isn't armed.
-func (t *Trial) advises(node string, words ...string) {
-	out, _ := t.Net.Run(node, "", t.options.Binaries.Shimctl, "--socket", t.SocketPath(node), "status")
+func (t *Trial) advises(node string, words ...string) { t.statusHas(node, []string{"status"}, words) }
+
+// advisesLastResort is the same for what only --wide prints in an outage.
+func (t *Trial) advisesLastResort(node string, words ...string) {
+	t.statusHas(node, []string{"status", "--wide"}, words)
+}
+
+func (t *Trial) statusHas(node string, command, words []string) {
+	args := append([]string{"--socket", t.SocketPath(node)}, command...)
+	out, _ := t.Net.Run(node, "", t.options.Binaries.Shimctl, args...)
 	t.Logf("the status on %s:\n%s", node, out)
 
 	if why := lacks(strings.Join(strings.Fields(out), " "), words); why != "" {

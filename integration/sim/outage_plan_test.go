@@ -157,7 +157,7 @@ func TestOutagePlan_HoldsInEveryFailure(t *testing.T) {
 	}
 }
 
-// outagePlan is what shimctl status prints about a server's problems.
+// outagePlan is what shimctl status --wide prints about a server's problems.
 type outagePlan struct {
 	isOutage bool
 	// down has the summaries of the causes, and text everything.
@@ -175,11 +175,13 @@ func (m *machine) readPlan() (p outagePlan) {
 	}
 
 	outage := report.Get(health.DatastoreUnavailable, "")
-	p.isOutage, p.fallbacks = outage.Fails(), outage.Fallbacks
+	p.isOutage = outage.Fails()
 	for _, c := range statustext.Overview(status, report).Causes {
 		p.down += c.Summary + " "
-		p.steps = append(p.steps, c.Do...)
-		p.text += strings.Join(slices.Concat([]string{c.Summary}, c.Do, c.Consequences, c.Details), "\n") + "\n"
+		p.steps = slices.Concat(p.steps, c.Do, c.Fallbacks)
+		p.fallbacks = append(p.fallbacks, c.Fallbacks...)
+		lines := slices.Concat([]string{c.Summary}, c.Do, c.Fallbacks, c.Consequences, c.Details)
+		p.text += strings.Join(lines, "\n") + "\n"
 	}
 
 	// Alarms, and a witness that reaches this server, show the condition's remedy.

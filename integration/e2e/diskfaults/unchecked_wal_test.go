@@ -75,10 +75,11 @@ func TestUncheckedWAL_TakeoverWaitsForTheScan(t *testing.T) {
 	r.endsWithRows("1")
 }
 
-// runStatus requires a text in the output of shimctl status, whose exit code reports the outage.
+// runStatus requires a text in the output of shimctl status --wide, whose exit code reports the outage.
 func (r *rig) runStatus(node, want string) {
 	r.t.Helper()
-	if out, _ := r.shimctl(node, "", "status"); !strings.Contains(strings.Join(strings.Fields(out), " "), want) {
+	out, _ := r.shimctl(node, "", "status", "--wide")
+	if !strings.Contains(strings.Join(strings.Fields(out), " "), want) {
 		r.t.Errorf("the status lacks %q: %s", want, out)
 	}
 }

@@ -114,6 +114,7 @@ func (r *rig) requireRefusal(t *testing.T, older string) {
 		fails         bool
 	}{
 		{newer, "status", true},
+		{newer, "status --wide", true},
 		{newer, "upgrade-check", false},
 		{newer, "serve --alone --dry-run", true},
 		{newer, "promote " + r.Name(newer) + " --force", true},
