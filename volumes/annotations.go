@@ -63,38 +63,10 @@ func (v Volume) annotation(key string) string {
 // Interval returns the time between the volume's scheduled backups.
 func (v Volume) Interval() time.Duration {
 	interval, _ := parseInterval(v.annotation(IntervalAnnotation))
-	if loss := v.AcceptedLoss(); loss > 0 {
+	if loss := v.PlannedLoss(); loss > 0 {
 		return min(interval, loss/backupsPerLoss)
 	}
 	return interval
-}
-
-// AcceptedLoss returns 0 unless the claim has a valid RecoverAnnotation.
-func (v Volume) AcceptedLoss() time.Duration {
-	return parseDuration(v.annotation(RecoverAnnotation), backupsPerLoss*minInterval)
-}
-
-// WantsRecovery reports whether the claim has opted in, possibly with an invalid value or key.
-func (v Volume) WantsRecovery() bool { return v.PVC != nil && rules.AsksForRecovery(v.PVC.ObjectMeta) }
-
-// WhyNoRecovery returns a phrase that follows the claim's name; "" if it has an AcceptedLoss.
-func (v Volume) WhyNoRecovery() string {
-	const valid = "a duration from 15m to 31d"
-
-	value := v.annotation(RecoverAnnotation)
-	switch {
-	case v.AcceptedLoss() > 0:
-		return ""
-	case value == "" && v.WantsRecovery():
-		return fmt.Sprintf("has %s, which has no effect: use the annotation %s",
-			rules.MistypedOptIn(v.PVC.ObjectMeta), RecoverAnnotation)
-	case value == "":
-		return "needs the annotation " + RecoverAnnotation + ", with " + valid
-	case !v.WantsRecovery():
-		return fmt.Sprintf("has opted out with %s=%s", RecoverAnnotation, value)
-	}
-	return fmt.Sprintf("has the invalid value %s in %s: use %s, such as 1h, or off",
-		Quote(value), RecoverAnnotation, valid)
 }
 
 // Quote quotes an annotation's value, and points out a character that isn't what it looks like.

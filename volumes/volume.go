@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"time"
 
 	core "k8s.io/api/core/v1"
 
@@ -48,6 +49,10 @@ type Volume struct {
 	Server, Path string
 	// Uncovered says why it isn't backed up; "" if it is.
 	Uncovered string
+	// Inherited is its default for RecoverAnnotation. It is empty unless Inherit was called.
+	Inherited rules.OptIn
+	// EarlierLoss is the last known PlannedLoss, which stands in while OptInIsUnread.
+	EarlierLoss time.Duration
 }
 
 // Excluded reports whether the operator wants no backups of it.

@@ -115,6 +115,17 @@ func (a *api) addReplicas(ctx context.Context, c *rules.Cluster) (err error) {
 	return err
 }
 
+// addNamespaces adds them to a snapshot with claims, if it can. A service account that 0.7.0 has created may not
+// list them. That only costs a hint while a forecast is missing, since root's job decides about recoveries.
+func (a *api) addNamespaces(ctx context.Context, c *rules.Cluster) {
+	if len(c.Claims) == 0 {
+		return
+	}
+	if err := list(ctx, a, kube.Namespaces, &c.Namespaces)(); err != nil {
+		a.log.Debug("can't read the Namespaces' defaults for automatic recovery", "error", err)
+	}
+}
+
 func list[T any](ctx context.Context, a *api, r kube.Resource, into *[]T) func() error {
 	return func() (err error) {
 		*into, err = kube.List[T](ctx, a.Client, r, kube.Selector{})

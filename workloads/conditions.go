@@ -87,6 +87,7 @@ func (m *Manager) observe(ctx context.Context, a *api, c *rules.Cluster) error {
 	}
 	o.survey = earlier.survey
 	if c.Pods != nil {
+		a.addNamespaces(ctx, c)
 		o.survey = m.surveyOf(c, silent)
 	}
 	o.outage = c.WithoutBroken(c.Outage(silent, o.at), earlier.outage, silent, o.at)

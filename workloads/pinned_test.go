@@ -282,3 +282,20 @@ func TestPinned_OptInIsMentionedWithoutAForecast(t *testing.T) {
 		})
 	}
 }
+
+func TestPinned_NamespacesOptInIsOnlyAHint(t *testing.T) {
+	for _, mayList := range []bool{true, false} {
+		simulate(t, func(w *world) {
+			w.backUpPrinter()
+			w.namespaceSays, w.forbidsNamespaces = "15m", !mayList
+			w.run(2 * surveyEvery)
+			w.watchReports()
+			mentioned := strings.Contains(strings.Join(w.node1.row(printer).Why, "\n"), "automatic")
+			w.require("the row mentions it if it can be read", mentioned == mayList)
+			w.require("all is healthy", w.node1.healthy())
+
+			w.node2.powerOff()
+			w.awaitRescue(w.node1, 3*moveAfter)
+		})
+	}
+}

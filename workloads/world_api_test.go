@@ -93,6 +93,9 @@ func (a fakeAPI) read(q request) ([]byte, error) {
 	if !a.p.hasAPI() {
 		return nil, errNoAPI
 	}
+	if q.resource == "namespaces" && w.forbidsNamespaces {
+		return nil, apierrors.NewForbidden(schema.GroupResource{Resource: q.resource}, "", errors.New("RBAC"))
+	}
 	if q.name == "" {
 		return encode(fields{"items": w.list(q.resource)}), nil
 	}

@@ -123,6 +123,9 @@ func (w *world) list(resource string) (all []metav1.Object) {
 				all = append(all, a.deployment())
 			}
 		}
+	case "namespaces":
+		all = append(all, &core.Namespace{Name: metav1.NamespaceDefault,
+			Annotations: map[string]string{"kineshim/recover": w.namespaceSays}})
 	case "statefulsets":
 	default:
 		w.t.Errorf("the fake API server has no %s", resource)

@@ -40,6 +40,9 @@ type world struct {
 	history      []string
 	// afterTick may be nil. It is also called if run ends between two ticks.
 	afterTick func()
+	// namespaceSays is the Namespace's kineshim/recover. forbidsNamespaces is true for 0.7.0's service account.
+	namespaceSays     string
+	forbidsNamespaces bool
 }
 
 // simulate runs a scenario in a healthy world, and prints the history if it fails.

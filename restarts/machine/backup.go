@@ -53,8 +53,12 @@ func (s *Server) optedInClaims(ctx context.Context) (claims []volumes.Volume, _ 
 	}
 
 	all, err := volumes.List(ctx, admin)
+	if err != nil {
+		return nil, err
+	}
+	err = volumes.Inherit(ctx, admin, all)
 	for _, v := range all {
-		if v.Server == host.Server && v.Uncovered == "" && v.AcceptedLoss() > 0 {
+		if v.Server == host.Server && v.Uncovered == "" && v.PlannedLoss() > 0 {
 			claims = append(claims, v)
 		}
 	}

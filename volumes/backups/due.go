@@ -75,7 +75,7 @@ func (st State) inStep(application []volumes.Volume, due map[string]bool) []volu
 		}
 	}
 
-	recovers := !slices.ContainsFunc(application, func(v volumes.Volume) bool { return v.AcceptedLoss() == 0 })
+	recovers := !slices.ContainsFunc(application, func(v volumes.Volume) bool { return v.PlannedLoss() == 0 })
 	hasWork := slices.ContainsFunc(application, func(v volumes.Volume) bool {
 		return due[v.UID] && st.Known[v.UID].UnusedAt.IsZero()
 	})

@@ -10,7 +10,7 @@ import (
 // keepAs returns the volume's capture.Source.KeepAs. Only claims that have opted in to recovery keep
 // their staged copies, which costs disk space.
 func (s Server) keepAs(v volumes.Volume) string {
-	if v.AcceptedLoss() > 0 && s.Covers(v) == nil {
+	if v.PlannedLoss() > 0 && s.Covers(v) == nil {
 		return v.UID
 	}
 	return ""

@@ -65,6 +65,7 @@ func (r *scheduler) loop(ctx context.Context, report func([]health.Condition)) {
 	for start := true; ctx.Err() == nil; {
 		st, err := r.Observe(ctx)
 		r.logFailure(ctx, "delete kept copies", r.sweepKept(st, err))
+		r.logFailure(ctx, "record the inherited losses", r.rememberLosses(st, err))
 		switch {
 		case err != nil:
 			report(r.spareForecast(Unobserved(err), err))
@@ -160,7 +161,7 @@ func (r *scheduler) logFailure(ctx context.Context, what string, err error) {
 func (r *scheduler) republish(ctx context.Context, st State) error {
 	published, err := volumes.LoadCatalog(ctx, r.KV)
 	for _, v := range st.Volumes {
-		if r.running[v.UID] && v.AcceptedLoss() > 0 { // it must not get ahead of its application's other claims
+		if r.running[v.UID] && v.PlannedLoss() > 0 { // it must not get ahead of its application's other claims
 			continue
 		}
 

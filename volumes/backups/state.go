@@ -69,6 +69,9 @@ func (s Server) Observe(ctx context.Context) (st State, err error) {
 	if st.Volumes, err = volumes.List(ctx, s.Kube); err != nil {
 		return st, err
 	}
+	if volumes.Inherit(ctx, s.Kube, st.Volumes) != nil { // the recovery's forecast reports it
+		s.recallLosses(st.Volumes)
+	}
 	if st.Known, err = s.Host.Known(ctx, s.KV, nil); err != nil {
 		return st, err
 	}

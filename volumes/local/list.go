@@ -10,6 +10,7 @@ import (
 	"kineshim/volumes"
 	"kineshim/volumes/backups"
 	"kineshim/volumes/guard"
+	"kineshim/workloads/rules"
 )
 
 // Row is a volume in the list.
@@ -21,6 +22,28 @@ type Row struct {
 	LastBackup time.Time `json:"lastBackup,omitzero"`
 	Uncovered  string    `json:"uncovered,omitempty"`
 	volumes.Outcome
+	// Recover is nil if nothing is said about the claim's automatic recovery.
+	Recover *Recover `json:"recover,omitempty"`
+}
+
+// Recover is what volumes.RecoverAnnotation means for a claim.
+type Recover struct {
+	// AcceptedLossSeconds is 0 if the claim isn't recovered. Reason then has a phrase that follows its name.
+	AcceptedLossSeconds int64       `json:"acceptedLossSeconds"`
+	Reason              string      `json:"reason,omitempty"`
+	From                rules.OptIn `json:"from,omitempty"`
+}
+
+func recoverOf(v volumes.Volume) *Recover {
+	if len(v.OptIn()) == 0 && !(v.Excluded() && v.Inherited.Asks()) {
+		return nil
+	}
+
+	r := &Recover{AcceptedLossSeconds: int64(v.AcceptedLoss().Seconds()), Reason: v.WhyNoRecovery()}
+	if !v.OptInIsUnread() {
+		r.From = v.OptIn()
+	}
+	return r
 }
 
 // Rows returns all of the cluster's claims.
@@ -29,12 +52,14 @@ func (s *Session) Rows(ctx context.Context) ([]Row, error) {
 	if err != nil {
 		return nil, err
 	}
+	_ = volumes.Inherit(ctx, s.Kube, all) // the rows have its error
 	known, err := s.Host.Known(ctx, s.Daemon.KV(), nil)
 
 	rows := []Row{}
 	for _, v := range all {
 		e := known[v.UID]
-		r := Row{Claim: v.Claim, Server: v.Server, Path: v.Path, Uncovered: v.Uncovered, Outcome: e.Outcome}
+		r := Row{Claim: v.Claim, Server: v.Server, Path: v.Path, Uncovered: v.Uncovered, Outcome: e.Outcome,
+			Recover: recoverOf(v)}
 		if e.Last != nil {
 			r.Bytes = &e.Last.Bytes
 			r.LastBackup = e.Last.Time

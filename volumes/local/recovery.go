@@ -41,7 +41,7 @@ func (s *Session) updateForecast(ctx context.Context) {
 		return
 	}
 	claims, err := volumes.List(ctx, s.Kube)
-	if err != nil {
+	if err != nil || volumes.Inherit(ctx, s.Kube, claims) != nil {
 		return
 	}
 

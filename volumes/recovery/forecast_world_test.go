@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc"
+	apps "k8s.io/api/apps/v1"
 	coordination "k8s.io/api/coordination/v1"
 	core "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
@@ -52,6 +53,8 @@ type tenant struct {
 	trouble                trouble
 	writesNFS, isExclusive bool
 	backedUp               time.Time
+	// inherits means that its claim has no annotation.
+	inherits bool
 }
 
 // site is what node2's scheduled runs see. Everything is derived from the injected state.
@@ -68,6 +71,9 @@ type site struct {
 	paused, unreadable, off               bool
 	hasSwitch, switchFails, backupsAreOld bool
 	gcPercent                             int64
+
+	namespaceSays, otherVersion string
+	namespacesFail              bool
 }
 
 func newSite(t *testing.T, names ...string) *site {
@@ -113,8 +119,10 @@ func (s *site) recoverer() *Recoverer {
 
 // watch is one scheduled run.
 func (s *site) watch() (_ health.Report, due bool) {
-	c := s.cluster()
-	all, due, _, _ := s.recoverer().Watch(s.t.Context(), volumes.From(c.Claims, c.Volumes, c.Nodes), s.catalog())
+	c, r := s.cluster(), s.recoverer()
+	claims := volumes.From(c.Claims, c.Volumes, c.Nodes)
+	_ = volumes.Inherit(s.t.Context(), r.Restorer.Kube, claims) // the claims have its error
+	all, due, _, _ := r.Watch(s.t.Context(), claims, s.catalog())
 	return all, due
 }
 
@@ -139,6 +147,7 @@ func (s *site) status(context.Context) (*pb.StatusResponse, error) {
 		condition(healthcode.VolumeBackupOld, "", s.backupsAreOld),
 		condition(healthcode.PowerSwitchTrouble, "node2", s.switchFails),
 	})}
+	status.Nodes = []*pb.NodeStatus{{Name: "node1", Version: s.otherVersion}}
 	if s.hasSwitch {
 		status.Applications = &pb.ApplicationList{PowerSwitches: []string{"node1"}}
 	}
@@ -149,7 +158,12 @@ func (s *site) cluster() *rules.Cluster {
 	c := &rules.Cluster{Nodes: []core.Node{s.node("node1"), s.node("node2")}}
 	for _, one := range s.tenants {
 		p := one.pod()
-		s.addClaim(c, &p, one.name, "15m")
+		if one.inherits {
+			s.addClaim(c, &p, one.name, "")
+			c.StatefulSets = append(c.StatefulSets, apps.StatefulSet{Namespace: "shop", Name: one.name})
+		} else {
+			s.addClaim(c, &p, one.name, "15m")
+		}
 		if one.trouble == newClaim {
 			s.addClaim(c, &p, one.name+"-cache", "")
 		}
@@ -255,7 +269,9 @@ func (s *site) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 
 	c := s.cluster()
+	namespace := core.Namespace{Name: "shop", Annotations: map[string]string{volumes.RecoverAnnotation: s.namespaceSays}}
 	var result any = map[string]any{"items": map[string]any{"nodes": c.Nodes, "pods": c.Pods,
+		"namespaces": []core.Namespace{namespace}, "statefulsets": c.StatefulSets,
 		"persistentvolumeclaims": c.Claims, "persistentvolumes": c.Volumes}[path.Base(r.URL.Path)]}
 	if strings.Contains(r.URL.Path, "/leases/") {
 		result = coordination.Lease{Spec: coordination.LeaseSpec{
@@ -264,6 +280,9 @@ func (s *site) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 
 	response := httptest.NewRecorder()
+	if s.namespacesFail && path.Base(r.URL.Path) == "namespaces" {
+		response.WriteHeader(http.StatusForbidden)
+	}
 	err := json.NewEncoder(response).Encode(result)
 	return response.Result(), err
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 
 	"google.golang.org/protobuf/proto"
@@ -33,6 +34,8 @@ type daemonView struct {
 	report health.Report
 	// hasSwitch means that the other server has a power switch without a known problem.
 	hasSwitch bool
+	// otherVersion is the other server's last known one.
+	otherVersion string
 }
 
 // askDaemon returns the zero value if the status is unknown, which must not delay a recovery.
@@ -47,12 +50,16 @@ func (r *Recoverer) askDaemon(ctx context.Context, f facts) daemonView {
 
 	report := pb.ReportOf(status.GetConditions())
 	isConfigured := slices.Contains(status.GetApplications().GetPowerSwitches(), f.verdict.GetServer())
-	return daemonView{report, isConfigured && !report.Get(healthcode.PowerSwitchTrouble, status.GetNode()).Fails()}
+	other := status.Member(f.verdict.GetServer())
+	return daemonView{
+		report: report, hasSwitch: isConfigured && !report.Get(healthcode.PowerSwitchTrouble, status.GetNode()).Fails(),
+		otherVersion: cmp.Or(other.GetVersion(), other.GetState().GetVersion()),
+	}
 }
 
 // foresee returns a prospect for each candidate, in the same order.
 func (r *Recoverer) foresee(ctx context.Context, f facts, candidates []candidate,
-	hasSwitch bool) (all []prospect, _ error) {
+	daemon daemonView) (all []prospect, _ error) {
 	// By the time that a recovery may begin, a power switch has had its chance.
 	proven := slices.Clone(candidates)
 	if !f.silentFor(healthcode.RecoveryAfter) {
@@ -66,6 +73,7 @@ func (r *Recoverer) foresee(ctx context.Context, f facts, candidates []candidate
 		if err := r.addCollection(ctx, f, proven); err != nil {
 			return nil, err
 		}
+		f.addOlderVersion(daemon.otherVersion, proven)
 	}
 
 	for i, c := range candidates {
@@ -75,7 +83,7 @@ func (r *Recoverer) foresee(ctx context.Context, f facts, candidates []candidate
 			p.lapse = ""
 		case p.lapse != "":
 			p.Obstacle = p.lapse
-		case !f.awaitsProof(c) || !hasSwitch:
+		case !f.awaitsProof(c) || !daemon.hasSwitch:
 		case c.Exclusive:
 			p.Obstacle = ""
 		default:
@@ -85,6 +93,26 @@ func (r *Recoverer) foresee(ctx context.Context, f facts, candidates []candidate
 		all = append(all, p)
 	}
 	return all, nil
+}
+
+// addOlderVersion gives an obstacle to each candidate whose server ignores an inherited loss, and backs it up
+// less often than that needs. Otherwise, the forecast would promise a recovery after each backup.
+func (f facts) addOlderVersion(otherVersion string, all []candidate) {
+	if !strings.HasPrefix(otherVersion, "0.7.") {
+		return
+	}
+
+	isTooRare := func(v volumes.Volume) bool {
+		without := v
+		without.Inherited = nil
+		return v.AcceptedLoss() > 0 && without.Interval() > v.Interval()
+	}
+	for i, c := range all {
+		if j := slices.IndexFunc(c.claims, isTooRare); j >= 0 {
+			all[i].Obstacle = fmt.Sprintf("%s runs kineshim %s, whose backups of %s ignore an inherited %s: upgrade it",
+				f.verdict.GetServer(), otherVersion, c.claims[j].Ref(), volumes.RecoverAnnotation)
+		}
+	}
 }
 
 func (f facts) awaitsProof(c candidate) bool { return c.NeedsProof != "" && !f.verdict.GetOff() }

@@ -89,6 +89,7 @@ func (r *Recoverer) observe(ctx context.Context) (f facts, err error) {
 	if f.volumes, err = volumes.List(ctx, client); err != nil {
 		return f, err
 	}
+	f.unread = volumes.Inherit(ctx, client, f.volumes)
 	if f.journals, err = volumes.LoadJournals(ctx, r.Restorer.KV); err != nil {
 		return f, err
 	}
@@ -183,6 +184,13 @@ func (r *Recoverer) confirm(ctx context.Context, planned candidate, lastAlive ti
 	f, err := r.observe(ctx)
 	if err != nil {
 		return err
+	}
+
+	// Unlike an obstacle, this keeps the download.
+	for _, v := range f.volumes {
+		if v.OptInIsUnread() && slices.Contains(planned.refs(), v.Ref()) {
+			return f.unread
+		}
 	}
 
 	f.planned = planned.refs()

@@ -28,6 +28,8 @@ type facts struct {
 	catalog    volumes.Catalog
 	journals   map[string]volumes.Journal
 	verdict    *pb.LossVerdict
+	// unread is the error of volumes.Inherit. It is an obstacle only for the claims that may inherit.
+	unread error
 	// renewed is the last renewal of the other Node's Lease, by that server's clock; zero: unknown.
 	renewed time.Time
 	// heard is the result of lastHeard.
@@ -183,7 +185,7 @@ func (f facts) remarks(app application) (all []string) {
 	}
 	for _, v := range app.bystanders {
 		why := "lacks the annotation " + volumes.RecoverAnnotation
-		if v.PVC.Annotations[volumes.RecoverAnnotation] != "" {
+		if len(v.OptIn()) > 0 || v.Inherited.Asks() {
 			why = v.WhyNoRecovery()
 		}
 		all = append(all, fmt.Sprintf("%s %s, so it stays on %s", v.Ref(), why, f.verdict.GetServer()))

@@ -21,7 +21,8 @@ const (
 	reportedFor = 24 * time.Hour
 )
 
-// Watch implements backups.Recovery. It doesn't access the destination.
+// Watch implements backups.Recovery. It doesn't access the destination. If only the claims' defaults can't be
+// read, it returns that error, but a recovery that depends on none is still due.
 func (r *Recoverer) Watch(ctx context.Context, all []volumes.Volume,
 	known volumes.Catalog) (_ []health.Condition, due, expected bool, _ error) {
 	here := r.Restorer.Host.Server
@@ -40,10 +41,10 @@ func (r *Recoverer) Watch(ctx context.Context, all []volumes.Volume,
 		daemon = r.askDaemon(ctx, f)
 	}
 	if err == nil {
-		prospects, err = r.foresee(ctx, f, candidates, daemon.hasSwitch)
+		prospects, err = r.foresee(ctx, f, candidates, daemon)
 	}
 
-	lapsed := r.lapsed(f, prospects, daemon.report, err)
+	lapsed := r.lapsed(f, prospects, daemon.report, cmp.Or(err, f.unread))
 	if err != nil {
 		r.forecast = health.Fail(healthcode.VolumeRecoveryUnready, "", r.describeForecast(f, nil, err))
 		return []health.Condition{r.forecast, r.recovered, lapsed}, false, false, err
@@ -61,7 +62,7 @@ func (r *Recoverer) Watch(ctx context.Context, all []volumes.Volume,
 	}
 
 	r.forecast = r.forecastOf(f, prospects)
-	return []health.Condition{r.withAttempts(r.forecast), r.recovered, lapsed}, due, expected, nil
+	return []health.Condition{r.withAttempts(r.forecast), r.recovered, lapsed}, due, expected, f.unread
 }
 
 // assess returns no candidates, and reads no more, unless a claim has opted in.

@@ -49,6 +49,8 @@ type outages struct {
 	backedUp int
 }
 
+var acceptsLoss = map[string]string{volumes.RecoverAnnotation: "15m"}
+
 func newOutages(t *testing.T, kv etcdserverpb.KVClient) *outages {
 	o := &outages{pair: newPair(t, kv)}
 	client, err := kube.New(&rest.Config{Host: "http://kubernetes.invalid", Transport: o})
@@ -56,9 +58,7 @@ func newOutages(t *testing.T, kv etcdserverpb.KVClient) *outages {
 	o.client = client
 
 	o.change(func() {
-		for _, pvc := range o.pvcs {
-			pvc.Annotations = map[string]string{volumes.RecoverAnnotation: "15m"}
-		}
+		o.pvcs["media"].Annotations = acceptsLoss // data inherits it from the StatefulSet
 		for name, node := range o.nodes {
 			node.Annotations = map[string]string{rules.ServerAnnotation: name}
 		}
@@ -69,12 +69,19 @@ func newOutages(t *testing.T, kv etcdserverpb.KVClient) *outages {
 func otherServer(name string) string { return servers[1-slices.Index(servers, name)] }
 
 func (o *outages) RoundTrip(r *http.Request) (*http.Response, error) {
-	if !strings.Contains(r.URL.Path, "/leases/") {
+	var result fields
+	switch {
+	case strings.Contains(r.URL.Path, "/leases/"):
+		result = fields{"spec": fields{"renewTime": metav1.NewMicroTime(o.renewed)}}
+	case r.URL.Path == "/apis/apps/v1/statefulsets":
+		set := metav1.ObjectMeta{Namespace: "shop", Name: "web", Annotations: acceptsLoss}
+		result = fields{"items": []fields{{"metadata": set}}}
+	default:
 		return o.world.RoundTrip(r)
 	}
 
 	response := httptest.NewRecorder()
-	err := json.NewEncoder(response).Encode(fields{"spec": fields{"renewTime": metav1.NewMicroTime(o.renewed)}})
+	err := json.NewEncoder(response).Encode(result)
 	return response.Result(), err
 }
 

@@ -42,6 +42,7 @@ var clusterRules = []rbac.PolicyRule{
 	allow("", "pods", "get", "list", "delete"),
 	allow("", "pods/status", "patch"),
 	allow("", "pods/eviction", "create"),
+	allow("", "namespaces", "list"),
 	allow("", "persistentvolumeclaims", "list"),
 	allow("", "persistentvolumes", "list"),
 	allow("", "events", "create"),
@@ -87,7 +88,7 @@ func objects() []object {
 
 // RequireStoredIn returns an error unless the admin's cluster is the one in the datastore.
 func RequireStoredIn(ctx context.Context, admin *kube.Client, kv etcdserverpb.KVClient) error {
-	system, err := kube.Get[core.Namespace](ctx, admin, kube.Resource{API: "/api/v1", Plural: "namespaces"}, namespace)
+	system, err := kube.Get[core.Namespace](ctx, admin, kube.Namespaces, namespace)
 	if err != nil {
 		return err
 	}

@@ -17,6 +17,7 @@ import (
 	"kineshim/internal/timers"
 	"kineshim/workloads"
 	"kineshim/workloads/kube"
+	"kineshim/workloads/optin"
 	"kineshim/workloads/rules"
 )
 
@@ -64,6 +65,9 @@ func pullMissing(ctx context.Context, admin *kube.Client, server string, backedU
 	if err != nil {
 		return nil, err
 	}
+	// Without the defaults, a pod gets its images once its claim has a backup. The recovery's forecast has the error.
+	_ = optin.Read(ctx, admin, cluster)
+
 	node := cluster.Server(server)
 	if node == nil {
 		return nil, fmt.Errorf("%s has no Node yet: see shimctl workloads", server)

@@ -41,6 +41,7 @@ type Resource struct {
 // The resources that several packages use.
 var (
 	Nodes       = Resource{API: "/api/v1", Plural: "nodes"}
+	Namespaces  = Resource{API: "/api/v1", Plural: "namespaces"}
 	Pods        = Resource{API: "/api/v1", Plural: "pods"}
 	Deployments = Resource{API: "/apis/apps/v1", Plural: "deployments"}
 )

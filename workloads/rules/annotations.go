@@ -23,42 +23,6 @@ func ExcludedFromBackups(claim metav1.ObjectMeta) bool {
 	return textinput.IsOff(claim.Annotations[BackupAnnotation])
 }
 
-// AsksForRecovery reports whether a claim opts in. One with an invalid value or a mistyped key does,
-// so that it is an obstacle. Otherwise, the rest of its application would be rolled back without it.
-func AsksForRecovery(claim metav1.ObjectMeta) bool {
-	return optsIn(claim.Annotations[RecoverAnnotation]) || MistypedOptIn(claim) != ""
-}
-
-func optsIn(value string) bool { return strings.TrimSpace(value) != "" && !textinput.IsOff(value) }
-
-// MistypedOptIn names the annotation or label that a claim has in place of RecoverAnnotation, if any.
-func MistypedOptIn(claim metav1.ObjectMeta) string {
-	if strings.TrimSpace(claim.Annotations[RecoverAnnotation]) != "" {
-		return ""
-	}
-
-	if key := findOptIn(claim.Annotations); key != "" {
-		return fmt.Sprintf("the annotation %.80q", key)
-	}
-	if key := findOptIn(claim.Labels); key != "" {
-		return fmt.Sprintf("the label %.80q", key)
-	}
-	return ""
-}
-
-// findOptIn returns the first key that resembles RecoverAnnotation, and whose value opts in.
-func findOptIn(values map[string]string) string {
-	const word = "recover"
-	for _, key := range slices.Sorted(maps.Keys(values)) {
-		name := strings.ToLower(key[strings.LastIndex(key, "/")+1:])
-		resembles := strings.Contains(name, word) || textinput.Suggest(name, []string{word}) != ""
-		if resembles && isMeantForKineshim(key) && optsIn(values[key]) {
-			return key
-		}
-	}
-	return ""
-}
-
 // IgnoredKeys describes an object's annotations and labels that are meant for kineshim, but have no
 // effect. valid are the annotations for that kind of object.
 func IgnoredKeys(object metav1.ObjectMeta, valid ...string) (all []string) {
@@ -85,9 +49,9 @@ func isMeantForKineshim(key string) bool {
 	return isMisspelled || strings.HasPrefix(prefix, ours)
 }
 
-// ignoredKind describes attempts to set a pod's kind that have no effect.
+// ignoredKind describes attempts to set a pod's kind, or its default for recovery, that have no effect.
 func (c *Cluster) ignoredKind(p *core.Pod) []string {
-	all := IgnoredKeys(p.ObjectMeta, KindAnnotation)
+	all := IgnoredKeys(p.ObjectMeta, KindAnnotation, RecoverAnnotation)
 
 	w := c.workloadOf(p)
 	var ofOwner string
@@ -101,6 +65,12 @@ func (c *Cluster) ignoredKind(p *core.Pod) []string {
 	if ofOwner != "" && p.Annotations[KindAnnotation] == "" {
 		all = append(all, fmt.Sprintf("the annotation %s has no effect on the %s itself: move it to the pod template",
 			KindAnnotation, w.Kind))
+	}
+
+	value := strings.TrimSpace(p.Annotations[RecoverAnnotation])
+	if sources := c.claimUsers().sources[w]; value != "" && len(sources) > 0 && sources[0].Value != value {
+		all = append(all, fmt.Sprintf("the annotation %s of a pod has no effect: the %s's current pod template counts",
+			RecoverAnnotation, w.Kind))
 	}
 	return all
 }

@@ -14,7 +14,7 @@ func TestForecast_WarnsOfAKindThatHasNoEffect(t *testing.T) {
 			{"pod", "kineshim/Kind", "use kineshim/kind"},
 			{"pod", "kineshim.io/kind", "use kineshim/kind"},
 			{"pod", "kinshim/kind", "use kineshim/kind"},
-			{"pod", RecoverAnnotation, "no effect here"},
+			{"pod", RecoverAnnotation, "current pod template counts"},
 			{"label", KindAnnotation, "set it as an annotation"},
 			{"owner", KindAnnotation, "move it to the pod template"},
 		} {

@@ -21,7 +21,9 @@ type Application struct {
 	NoPods bool
 	// OptedIn means that one of its claims has asked for automatic recovery.
 	OptedIn bool
-	Volumes []Volume
+	// MissingSpread is the constraint that would keep its replicas from all being on one server, as they are.
+	MissingSpread *core.TopologySpreadConstraint
+	Volumes       []Volume
 }
 
 // Volume is a claim, or storage that a pod names itself.
@@ -68,7 +70,6 @@ func (c *Cluster) application(w Workload, silent string) Application {
 	for _, p := range c.indexed().siblings[w] {
 		on := c.machines(func(n *core.Node) bool { return n.Name == p.Spec.NodeName })
 		placed = union(placed, on...)
-		a.OptedIn = a.OptedIn || c.asksForRecovery(p)
 		working := slices.ContainsFunc(c.Nodes, func(n core.Node) bool {
 			return n.Name == p.Spec.NodeName && Ready(&n) && Machine(&n) != silent
 		})
@@ -86,6 +87,9 @@ func (c *Cluster) application(w Workload, silent string) Application {
 		a.On = placed
 	}
 	slices.Sort(a.On)
+
+	a.OptedIn = c.hasOptedIn(w)
+	a.MissingSpread = c.missingSpread(a, silent)
 	return a
 }
 
@@ -131,11 +135,4 @@ func (c *Cluster) locate(p *core.Pod, v core.Volume, podOn []string) Volume {
 		found.On = podOn
 	}
 	return found
-}
-
-func (c *Cluster) asksForRecovery(p *core.Pod) bool {
-	return slices.ContainsFunc(p.Spec.Volumes, func(v core.Volume) bool {
-		claim, _ := c.volumeOf(p, v)
-		return AsksForRecovery(c.indexed().claims[p.Namespace+"/"+claim].ObjectMeta)
-	})
 }

@@ -66,6 +66,9 @@ type Cluster struct {
 	// Replicas are Longhorn's, if ReplicasKnown.
 	Replicas      []Replica
 	ReplicasKnown bool
+	// Only DefaultOptIn needs these. Without them, it misses defaults, so it must not permit a recovery.
+	Namespaces  []core.Namespace
+	Controllers []Controller
 
 	index *index
 }
@@ -79,6 +82,7 @@ type index struct {
 	statefulSets map[string]*apps.StatefulSet
 	siblings     map[Workload][]*core.Pod
 	replicas     map[string][]*Replica // by Longhorn's volume; built on first use
+	users        *users                // built on first use
 }
 
 func (c *Cluster) indexed() *index {

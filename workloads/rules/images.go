@@ -67,8 +67,7 @@ func (c *Cluster) movesWithRestore(p *core.Pod, backedUp map[string]bool) bool {
 func (c *Cluster) awaitsRestore(n *core.Node, p *core.Pod, backedUp map[string]bool) bool {
 	return !finished(p) && c.anyNode(func(from *core.Node) bool {
 		wanted := func(claim LocalClaim) bool {
-			optedIn := AsksForRecovery(c.indexed().claims[claim.Ref].ObjectMeta)
-			return !claim.Excluded && (optedIn || (backedUp[claim.UID] && !Ready(from)))
+			return !claim.Excluded && (c.asksForRecovery(claim.Ref) || (backedUp[claim.UID] && !Ready(from)))
 		}
 		return isOtherServer(from, n) && slices.ContainsFunc(c.localClaims(p, from), wanted) &&
 			c.pinBesidesClaims(p, from) == "" && c.wouldAccept(n, p)

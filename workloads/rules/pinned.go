@@ -91,11 +91,14 @@ func (c *Cluster) isLocalClaim(p *core.Pod, v core.Volume, n *core.Node) bool {
 		return isLost && !Ready(n) && !runsElsewhere
 	}
 
-	isDirectory := volume.Spec.HostPath != nil || volume.Spec.Local != nil
-	if !isDirectory || !hasAffinity(volume) || !admits(volume, n) {
+	if !isNodeDirectory(volume) || !admits(volume, n) {
 		return false
 	}
 	return len(c.machines(func(other *core.Node) bool { return admits(volume, other) })) == 1
+}
+
+func isNodeDirectory(v *core.PersistentVolume) bool {
+	return (v.Spec.HostPath != nil || v.Spec.Local != nil) && hasAffinity(v)
 }
 
 // pinBesidesClaims returns what would pin the pod to the Node without its local claims; "" if nothing.

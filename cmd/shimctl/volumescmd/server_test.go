@@ -29,6 +29,9 @@ var shimctl = ShimctlWith(NewVolumes)
 // server is node1, on which k3s has never run. The claim shop/data is bound to it and has a backup,
 // but its directory is missing. The daemon doesn't provide a backup destination.
 type server struct {
+	// objects are what Kubernetes serves, by path.
+	objects map[string]any
+
 	proto.UnimplementedWorkloadsControlServer
 	t      *testing.T
 	socket string
@@ -99,7 +102,7 @@ func (s *server) addObjects() {
 
 	s.storeObject("persistentvolumeclaims/shop/data", claim.Marshal)
 	s.storeObject("persistentvolumes/pv1", pv.Marshal)
-	ServeKubernetes(s.t, hostRoot, map[string]any{
+	s.objects = map[string]any{
 		"/api/v1/nodes":                  core.NodeList{Items: []core.Node{node}},
 		"/api/v1/persistentvolumes":      core.PersistentVolumeList{Items: []core.PersistentVolume{pv}},
 		"/api/v1/persistentvolumeclaims": core.PersistentVolumeClaimList{Items: []core.PersistentVolumeClaim{claim}},
@@ -108,7 +111,8 @@ func (s *server) addObjects() {
 
 		"/api/v1/persistentvolumes/pv1":                       pv,
 		"/api/v1/namespaces/shop/persistentvolumeclaims/data": claim,
-	})
+	}
+	ServeKubernetes(s.t, hostRoot, s.objects)
 }
 
 func (s *server) storeObject(key string, marshal func() ([]byte, error)) {

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"strings"
 	"text/tabwriter"
 	"time"
 
@@ -28,8 +29,9 @@ func NewVolumes(a *command.App) *cobra.Command {
 	cmd := newList(a)
 	cmd.Use, cmd.Short = "volumes", "list, back up, move and restore the files in volumes"
 	cmd.Long = `volumes lists each claim, its server, size and last backup, and what isn't covered. The size is that of
-the last backup. Before the first one, only the volume's own server knows it. It also lists the
-directories that restores and moves have left on this server.`
+the last backup. Before the first one, only the volume's own server knows it. It also says where each
+claim's kineshim/recover comes from, and lists the directories that restores and moves have left on this
+server.`
 	cmd.Example = "  sudo shimctl volumes"
 
 	cmd.AddCommand(newList(a), newBackup(a), newBackups(a), newMove(a), newRestore(a), newRelease(a),
@@ -77,6 +79,7 @@ func (s *session) list(ctx context.Context, asJSON bool) error {
 	if err := writeRows(s.Stdout, rows, time.Now()); err != nil {
 		return err
 	}
+	writeOptIns(s.Stdout, rows)
 	s.writeLeftovers(leftovers)
 	return nil
 }
@@ -116,6 +119,28 @@ func writeRows(out io.Writer, rows []local.Row, now time.Time) error {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", r.Ref(), render.OrDash(r.Server), size, age(r, now), note(r))
 	}
 	return w.Flush()
+}
+
+// writeOptIns says for each claim that has a kineshim/recover where that comes from, or why it doesn't count.
+func writeOptIns(out io.Writer, rows []local.Row) {
+	heading := "\nAutomatic recovery (sudo shimctl workloads has the forecast):\n"
+	for _, r := range rows {
+		if r.Recover == nil {
+			continue
+		}
+		fmt.Fprint(out, heading)
+		heading = ""
+
+		if r.Recover.Reason != "" {
+			fmt.Fprintf(out, "  %s: none, because it %s\n", r.Ref(), r.Recover.Reason)
+			continue
+		}
+		var from []string
+		for _, source := range r.Recover.From {
+			from = append(from, source.String())
+		}
+		fmt.Fprintf(out, "  %s: may lose %s, from %s\n", r.Ref(), r.Recover.From[0].Value, strings.Join(from, " and "))
+	}
 }
 
 func age(r local.Row, now time.Time) string {
