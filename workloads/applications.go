@@ -2,8 +2,11 @@ package workloads
 
 import (
 	"context"
+	"encoding/json"
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -118,8 +121,24 @@ func (s standpoint) row(a rules.Application) appstatus.Application {
 		if o.Reason != "" {
 			row.Why = slices.Insert(row.Why, 0, string(o.Kind)+": "+o.Reason)
 		}
+		row.Why = append(row.Why, describeUnspread(a)...)
 	}
 	return row
+}
+
+// describeUnspread returns a remark and a line of YAML, or nothing.
+func describeUnspread(a rules.Application) []string {
+	if a.MissingSpread == nil {
+		return nil
+	}
+
+	constraint, _ := json.Marshal(a.MissingSpread) // it has only strings and numbers
+	return []string{
+		fmt.Sprintf("all %d replicas are on %s, so they fail together. Add to the %s's spec.template.spec:",
+			a.Ready, a.On[0], a.Kind),
+		// No label has a comma. The spaces let the line wrap.
+		"topologySpreadConstraints: [" + strings.ReplaceAll(string(constraint), ",", ", ") + "]",
+	}
 }
 
 // fate returns what happens to an application if its only machine fails.

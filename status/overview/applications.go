@@ -70,7 +70,7 @@ func (v view) application(a appstatus.Application, plans []Plan) Application {
 		row.Health = unknown
 	case a.State == appstatus.AppUp:
 		row.Health.State = Good
-		row.IfLost = v.prospect(a)
+		row.IfLost, row.Why = v.prospect(a), a.Why
 	}
 	for _, volume := range a.Volumes {
 		backup := Cell{Good, volume.Backup(v.Now)}

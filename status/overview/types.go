@@ -123,6 +123,8 @@ type Application struct {
 	// IfLost is Good if it recovers automatically from the loss of its server. While it is down, it has its fate.
 	IfLost  Cell     `json:"ifLost"`
 	Volumes []Volume `json:"volumes"`
+	// Why has the reasons for IfLost, while it is up.
+	Why []string `json:"why,omitempty"`
 }
 
 // Volume is an application's persistent volume.

@@ -130,7 +130,8 @@ function machine(m) {
 function application(a) {
   const volumes = some(a.volumes).map((v) =>
     make("div", {}, v.name + (v.where ? " on " + v.where : ""), cell(v.backup)));
-  return [a.name, cell(a.health), some(a.on).join(", ") || faint("–"), cell(a.ifLost),
+  const ifLost = a.why ? make("div", {}, cell(a.ifLost), a.why.map((line) => faint(line))) : cell(a.ifLost);
+  return [a.name, cell(a.health), some(a.on).join(", ") || faint("–"), ifLost,
     volumes.length ? volumes : faint("–")];
 }
 
