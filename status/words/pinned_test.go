@@ -72,7 +72,7 @@ func TestRecoveryForecast_AdvisesOptingOutOnlyIfThatIsHarmless(t *testing.T) {
 		got := SayOne(health.Fail(healthcode.VolumeRecoveryUnready, "node2", observed.RecoveryForecast{
 			OtherIsSilent: c.silent, Obstacles: []observed.RecoveryObstacle{{NeedsBackup: c.needsBackup}},
 		}))
-		if strings.Contains(strings.Join(got.Remedy, "\n"), "remove the annotation") != c.optsOut {
+		if strings.Contains(strings.Join(got.Remedy, "\n"), "kineshim/recover=off") != c.optsOut {
 			t.Errorf("%s: the remedy is %q", name, got.Remedy)
 		}
 	}

@@ -24,7 +24,7 @@ var recoveryEntries = entries{
 	healthcode.VolumeRecoveryLapsed: {
 		Meaning: "An obstacle to an application's [automatic recovery](../set-up/recovery.md) has lasted an hour, " +
 			"with both servers up.",
-		Remedy: "Fix the cause that is named, or remove the annotation `kineshim/recover`.",
+		Remedy: "Fix the cause that is named, or set `kineshim/recover=off` on its claims.",
 	},
 	healthcode.VolumeRecovered: {
 		Meaning: "In the last 24 hours, a lost server's volume was restored automatically, without its latest changes.",
@@ -45,13 +45,13 @@ func recoveryForecast(c health.Condition, p observed.RecoveryForecast) health.Co
 	}
 
 	switch {
-	case p.OtherIsSilent: // removing the annotation would call off a recovery that may still happen
+	case p.OtherIsSilent: // opting out would call off a recovery that may still happen
 		return c.Do("follow each application's plan: sudo shimctl workloads")
 	case onlyNeedsBackups:
 		return c.Do("wait for the next backup, or start it on " + p.Other + ": sudo shimctl volumes backup")
 	}
 	return c.Do("fix the cause: see docs/set-up/recovery.md").
-		OrElse("only if the application needs no automatic recovery, remove the annotation kineshim/recover")
+		OrElse("only if the application needs no automatic recovery, set kineshim/recover=off on its claims")
 }
 
 func excusedObstacle(c health.Condition, _ observed.ExcusedObstacle) health.Condition {

@@ -58,7 +58,9 @@ func newOutages(t *testing.T, kv etcdserverpb.KVClient) *outages {
 	o.client = client
 
 	o.change(func() {
-		o.pvcs["media"].Annotations = acceptsLoss // data inherits it from the StatefulSet
+		for _, pvc := range o.pvcs {
+			pvc.Annotations = acceptsLoss
+		}
 		for name, node := range o.nodes {
 			node.Annotations = map[string]string{rules.ServerAnnotation: name}
 		}
@@ -219,6 +221,7 @@ func TestRecovery_LosesOnlyWhatWasAcceptedInRandomHistories(t *testing.T) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 0))
 			o := newOutages(t, kv)
+			o.change(func() { o.pvcs["data"].Annotations = nil }) // it inherits from the StatefulSet
 
 			for range 3 {
 				o.moveWithFaults(random)
