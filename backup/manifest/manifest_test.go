@@ -177,7 +177,7 @@ func TestSelection_Namespace(t *testing.T) {
 	for _, want := range []string{
 		"endpoints that a controller manages (1), events (2), kube-root-ca.crt (1), leases (1), " +
 			"objects that a controller owns (1)",
-		"shop/data: a claim comes back empty", "shop/hidden: not printed", "trial cluster",
+		"shop/data: a claim comes back empty", "backup undelete", "shop/hidden: not printed", "trial cluster",
 	} {
 		if !strings.Contains(notes, want) {
 			t.Errorf("no %q in:\n%s", want, notes)

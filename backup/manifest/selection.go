@@ -8,8 +8,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-
-	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 )
 
 // Selection collects the values that an operator has asked for. It isn't safe for concurrent use.
@@ -23,13 +21,10 @@ type Selection struct {
 	omitted map[string]int
 }
 
-// entry is a selected key. It has either an object, or the value and perhaps why it can't be decoded.
+// entry is a selected key. It has the value if that can't be decoded.
 type entry struct {
-	key    string
-	ref    ref
-	object *unstructured.Unstructured
-	value  []byte
-	err    error
+	Object
+	value []byte
 	// raw means that it was selected by its key.
 	raw bool
 }
@@ -103,6 +98,15 @@ func (s *selector) wants(key string, r ref) bool {
 	return r.namespace == s.namespace && (s.name == "" || r.name == s.name)
 }
 
+func (s *selector) selects(o Object) bool {
+	return s.wants(o.key, o.ref) && (s.key != "" || s.kind.matches(o.ref, o.object))
+}
+
+// Names reports whether an argument selects the object.
+func (s *Selection) Names(o Object) bool {
+	return slices.ContainsFunc(s.selectors, func(sel *selector) bool { return sel.selects(o) })
+}
+
 // Wants reports whether Add needs the key's value.
 func (s *Selection) Wants(key string) bool {
 	r := parseKey(key)
@@ -114,17 +118,17 @@ func (s *Selection) Wants(key string) bool {
 
 // Add takes a key that Wants has accepted. The caller may reuse the value afterwards.
 func (s *Selection) Add(key string, value []byte) {
-	e := entry{key: key, ref: parseKey(key)}
-	if why := omittedByKey(e.ref); s.namespace != "" && why != "" {
+	if why := omittedByKey(parseKey(key)); s.namespace != "" && why != "" {
 		s.omitted[why]++
 		return
 	}
-	if e.object, e.err = decode(value); e.object == nil {
+	e := entry{Object: Decode(key, value)}
+	if e.object == nil {
 		e.value = bytes.Clone(value)
 	}
 	selected := s.namespace != ""
 	for _, sel := range s.selectors {
-		if sel.wants(key, e.ref) && (sel.key != "" || sel.kind.matches(e.ref, e.object)) {
+		if sel.selects(e.Object) {
 			selected, sel.matched, e.raw = true, true, e.raw || sel.key != ""
 		}
 	}

@@ -1,7 +1,6 @@
 package manifest
 
 import (
-	"cmp"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -31,7 +30,7 @@ func (s *Selection) Write(out, notes io.Writer) error {
 	if s.namespace != "" {
 		entries = withoutManaged(entries, omitted)
 	}
-	slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Compare(rank(a.ref), rank(b.ref)) })
+	slices.SortStableFunc(entries, func(a, b entry) int { return Compare(a.Object, b.Object) })
 	o := output{about: map[string][]string{}}
 	for _, e := range entries {
 		if err := o.add(e); err != nil {
@@ -84,14 +83,12 @@ func (o *output) add(e entry) error {
 		}
 		switch e.ref.builtin() {
 		case "persistentvolumeclaims":
-			note("a claim comes back empty. If its volume was retained, " +
-				"set spec.volumeName, and remove the UID from the volume's claimRef")
+			note("a claim comes back empty. To get it back with its files, don't apply this: " +
+				"use sudo shimctl backup undelete")
 		case "jobs":
 			note("a Job runs again when it is applied")
 		}
-		object := e.object.DeepCopy()
-		clean(object)
-		document, err := toYAML(object.Object)
+		document, err := toYAML(e.Clean().Object)
 		o.documents = append(o.documents, document)
 		return err
 	case errors.As(e.err, &encryptedError{}), errors.Is(e.err, k3sdata.ErrCompressed) && !e.raw:

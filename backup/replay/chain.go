@@ -135,7 +135,11 @@ func (b *builder) readObject(ctx context.Context, e catalog.Entry) (passed bool,
 				return true, nil
 			}
 			open, b.begun = rec, rec.Revision
-		case !known && b.wants(rec.Row.Key):
+		case known || !b.wants(rec.Row.Key):
+			continue
+		case b.follow != nil:
+			b.follow(Change{Row: rec.Row, Deleted: rec.Kind == changes.Delete, Time: open.Time, Before: b.revision})
+		default:
 			if err := b.overlay.add(rec); err != nil {
 				return false, err
 			}

@@ -133,7 +133,9 @@ type builder struct {
 	archive *archive.Archive
 	history catalog.Catalog
 	overlay overlay
-	leases  map[int64]snapshot.Lease
+	// follow, if set, gets the changes instead of the overlay.
+	follow func(Change)
+	leases map[int64]snapshot.Lease
 	// revision is the last complete one in the overlay, and time its time. begun may be incomplete.
 	revision, begun int64
 	time            time.Time

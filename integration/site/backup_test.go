@@ -98,8 +98,9 @@ func TestBackup_UndoesMistakesAndRecoversOnNewMachines(t *testing.T) {
 	s.Node1.Run("k3s kubectl delete configmap -n shop prices")
 	s.Node1.Run(then(restore.Block("configmap/shop/prices")), "configmap/prices created")
 	s.Node1.Run("k3s kubectl delete namespace shop")
-	s.Node1.Run(then("shimctl backup show --at 10m "+restore.Command("--namespace"))+" | k3s kubectl apply -f -",
-		"namespace/shop created", "deployment.apps/prices created", "service/prices created")
+	s.Node1.Run(then("shimctl backup show --at 10m "+restore.Command("--namespace")), "kind: Deployment")
+	s.Node1.Run(answer("undelete", restore.Command("backup undelete shop")),
+		"Created namespaces/shop", "Created deployments/prices", "Created services/prices")
 	awaitShop()
 
 	s.Logf("go back to a moment")

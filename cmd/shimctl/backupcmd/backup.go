@@ -70,7 +70,7 @@ it fails, the exit code is 1 too.`,
 	}
 	verify.Flags().BoolVar(&rows, "rows", false, "also load the dumps' rows; the servers need space for the largest")
 	cmd := command.Group("backup", "set up continuous off-site backups, and restore from them",
-		newSetup(a), newStatus(a), newList(a), newShow(a), newRestore(a),
+		newSetup(a), newStatus(a), newList(a), newShow(a), newUndelete(a), newRestore(a),
 		newExport(a), verify, now)
 	cmd.Long = `backup manages continuous, encrypted backups in S3, on an SFTP server or in a directory. They contain
 all Kubernetes objects, k3s's token, version and configuration files, kineshim's configuration and

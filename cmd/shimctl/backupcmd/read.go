@@ -12,10 +12,7 @@ import (
 	"kineshim/backup/overview"
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
-	"kineshim/internal/cli/termsafe"
-	"kineshim/internal/process/service"
 	"kineshim/kineshim/snapshot"
-	"kineshim/volumes"
 )
 
 func newList(a *command.App) *cobra.Command {
@@ -60,58 +57,38 @@ resourceVersion. It changes nothing in the cluster. Name objects like configmap/
 clusterrole/viewer, by their key, or all of a namespace with --namespace.`,
 		Example: `  sudo shimctl backup show --at 10m configmap/shop/prices | kubectl apply -f -
   sudo shimctl backup show --at "2026-12-26 14:05" --namespace shop > shop.yaml`,
+		RunE: command.Run(func(ctx context.Context, args []string) error {
+			selection, err := manifest.Select(args, namespace)
+			if err != nil {
+				return exitcode.Errorf(exitcode.Usage, "%v", err)
+			}
+			return showBackup(ctx, a, s, selection)
+		}),
 	}
-	cmd.RunE = command.Run(func(ctx context.Context, args []string) error {
-		selection, err := manifest.Select(args, namespace)
-		if err != nil {
-			return exitcode.Errorf(exitcode.Usage, "%v", err)
-		}
-
-		files := &claimFiles{
-			sourceFlags: repeatSource(cmd.LocalFlags()), known: volumes.Catalog{}, unreadable: map[string]error{},
-		}
-		if len(args) == 0 {
-			files.namespace = namespace
-		}
-		return showBackup(ctx, a, s, selection, files)
-	})
 	s.addTo(cmd)
 	s.moment.Add(cmd.Flags())
 	cmd.Flags().StringVarP(&namespace, "namespace", "n", "", "the objects' namespace; alone, all that is in it")
 	return cmd
 }
 
-func showBackup(ctx context.Context, a *command.App, s backupSource, selection *manifest.Selection,
-	files *claimFiles) error {
+func showBackup(ctx context.Context, a *command.App, s backupSource, selection *manifest.Selection) error {
 	b, err := openMoment(ctx, a, s, nil)
 	if err != nil {
 		return err
 	}
 	defer b.close()
-	r, err := replayBackup(ctx, a, b, func(key string) bool { return selection.Wants(key) || isAboutVolumes(key) })
+	r, err := replayBackup(ctx, a, b, selection.Wants)
 	if err != nil {
 		return err
 	}
 	defer r.Close()
 	err = r.Rows(ctx, func(row snapshot.Row) error {
-		files.add(row.Key, row.Value)
-		if selection.Wants(row.Key) {
-			selection.Add(row.Key, row.Value)
-		}
+		selection.Add(row.Key, row.Value)
 		return nil
 	})
 	if err != nil {
 		return err
 	}
 	fmt.Fprintf(a.Stderr, "From the backup of %s, revision %d.\n", catalog.Format(r.DataTime()), r.Header.Revision)
-	if err := selection.Write(a.Stdout, a.Stderr); err != nil {
-		return err
-	}
-
-	files.show = fmt.Sprintf("sudo shimctl backup show --history %s --revision %d%s",
-		service.ShellQuote(string(r.Base.History)), r.Header.Revision, files.sourceFlags)
-	for _, line := range files.notes(selection.Claims()) {
-		fmt.Fprintln(a.Stderr, termsafe.Line(line))
-	}
-	return nil
+	return selection.Write(a.Stdout, a.Stderr)
 }

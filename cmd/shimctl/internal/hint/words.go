@@ -73,6 +73,7 @@ var guesses = map[string][]guess{
 		to("create run start save take", "backup now", "backup setup"),
 		to("init enable configure add", "backup setup"),
 		to("check test", "backup verify"),
+		to("undo recover", "backup undelete", "backup restore"),
 		to("info health", "backup status"),
 	},
 	"certificates": {to("check status list", "doctor"), to("rotate rotate-ca", "certificates renew")},
