@@ -129,7 +129,9 @@ func extensionUpdates(c health.Condition, p observed.ExtensionUpdates) health.Co
 
 // lowSpace gives sizes and blames no database, because something else may have filled the disk.
 func lowSpace(c health.Condition, p observed.LowSpace) health.Condition {
+	var servers []string
 	for _, s := range p.Shortages {
+		servers = append(servers, s.Server)
 		c = c.Because(s.Server + " has " + s.Lack)
 	}
 	for _, d := range p.Disks {
@@ -139,8 +141,9 @@ func lowSpace(c health.Condition, p observed.LowSpace) health.Condition {
 		c = c.Because(databaseSize(d))
 	}
 
+	where := cmp.Or(strings.Join(servers, " and "), c.Subject)
 	c = c.Say("Applications' databases are read-only: disk space is low.").
-		Do("free space on that disk, or enlarge it. Writes resume automatically")
+		Do("free space on the disk of " + where + ", or enlarge it. Writes resume automatically")
 	if p.WorthShrinking {
 		c = c.Do("to shrink a database, use TRUNCATE or DROP TABLE in: sudo shimctl database psql NAME")
 	}

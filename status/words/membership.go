@@ -155,8 +155,8 @@ func witnessOutOfCluster(c health.Condition, p observed.WitnessOutOfCluster) hea
 	if c.Code == health.DatastoreUnavailable {
 		return c
 	}
-	return c.Because(p.Reason).
-		Do("if the reason names no other remedy, on the primary's machine: shimctl witness replace")
+	return c.Because(p.Reason).Do("if the reason (raftwitness status --wide) names no other remedy, " +
+		"on the primary's machine: shimctl witness replace")
 }
 
 func notJoined(c health.Condition, p observed.NotJoined) health.Condition {
