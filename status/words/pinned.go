@@ -166,10 +166,14 @@ func (s pinnedServer) restorePlan(all []observed.PinnedApplication, wholeServer 
 	var claims []observed.PinnedClaim
 	for _, a := range all {
 		claims = append(claims, a.Claims...)
-		plan.Alone[a.Name] = s.restoreSteps(a.Claims, false)
+		plan.Alone[a.Name] = s.restoreSteps(a.Claims, maxCommandBytes) // no alarm has these
 	}
 
-	steps := s.restoreSteps(claims, wholeServer)
+	maxNamedBytes := maxArgumentBytes
+	if wholeServer {
+		maxNamedBytes = 0
+	}
+	steps := s.restoreSteps(claims, maxNamedBytes)
 	if !s.Off {
 		steps = slices.Insert(steps, 0, giveUp(s.lost, s.Survivor))
 	}
@@ -184,7 +188,8 @@ func (s pinnedServer) restorePlan(all []observed.PinnedApplication, wholeServer 
 }
 
 // restoreSteps returns the commands that follow node off, in order. Each has its own precondition and price.
-func (s pinnedServer) restoreSteps(claims []observed.PinnedClaim, wholeServer bool) (steps []string) {
+// The restore takes the whole server if the claims' names need more than maxNamedBytes.
+func (s pinnedServer) restoreSteps(claims []observed.PinnedClaim, maxNamedBytes int) (steps []string) {
 	var lacking, saved []string
 	var oldest time.Time
 	for _, claim := range claims {
@@ -210,8 +215,8 @@ func (s pinnedServer) restoreSteps(claims []observed.PinnedClaim, wholeServer bo
 	}
 
 	arguments := "--server " + s.lost.Name
-	if lists := argumentLists(saved); len(lists) == 1 && !wholeServer {
-		arguments = lists[0]
+	if named := strings.Join(argumentLists(saved), " "); len(named) <= maxNamedBytes {
+		arguments = named
 	}
 	backup := "the last backup"
 	if !oldest.IsZero() {

@@ -1,6 +1,7 @@
 package words
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -60,6 +61,35 @@ func TestPinnedPods_EachApplicationHasItsOwnRestore(t *testing.T) {
 		"on node2: sudo shimctl volumes restore shop/wiki-data"}
 	if got := c.Get(healthcode.Plans)[0].Alone["shop/wiki"]; !slices.Equal(got, want) || c.Waiting {
 		t.Errorf("the steps are %q, and Waiting %v; want %q, and false", got, c.Waiting, want)
+	}
+}
+
+func TestPinnedPods_OwnRestoreOfManyClaimsSparesOtherApplications(t *testing.T) {
+	p := lostWith(observed.PinnedApplication{Name: "monitoring/grafana"})
+	for _, claim := range []string{"dashboards", "database", "plugins", "sessions"} {
+		p.Applications[0].Claims = append(p.Applications[0].Claims,
+			observed.PinnedClaim{Ref: "monitoring/kube-prometheus-stack-grafana-" + claim, BackupAt: p.Now})
+	}
+
+	step := sayPinned(p).Get(healthcode.Plans)[0].Alone["monitoring/grafana"][0]
+	if strings.Count(step, "monitoring/") != 4 || strings.Contains(step, "--server") {
+		t.Errorf("the step is %q, want one that names the four claims", step)
+	}
+}
+
+func TestPinnedPods_ReportOfManyApplicationsFitsTheTransport(t *testing.T) {
+	const limit = 256 << 10 // half of transport.maxReport
+
+	p := lostWith()
+	for i := range health.MaxItems {
+		name := fmt.Sprintf("%s/%060d", strings.Repeat("n", 63), i)
+		p.Applications = append(p.Applications, observed.PinnedApplication{Name: name, Claims: []observed.PinnedClaim{
+			{Ref: name + "-a", BackupAt: p.Now}, {Ref: name + "-b", BackupAt: p.Now}, {Ref: name + "-c"},
+		}})
+	}
+
+	if size := len(health.Report{sayPinned(p)}.Encode("")); size > limit {
+		t.Errorf("the report has %d bytes, want at most %d", size, limit)
 	}
 }
 
