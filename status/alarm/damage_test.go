@@ -7,6 +7,8 @@ import (
 
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
+	"kineshim/internal/health/observed"
+	"kineshim/status/words"
 )
 
 // damageWorld is a cluster in which b's data is undamaged. repair replaces it.
@@ -83,4 +85,15 @@ func TestDamage_ClearedWithoutRepair(t *testing.T) {
 	w.pass(time.Minute)
 	w.expect("b damage wrong", "b damage well")
 	w.expectLast("The data is no longer damaged, but the disk needs checking.")
+}
+
+func TestDamage_ClosingMessageNamesTheDiskAfterASlowCheck(t *testing.T) {
+	found := observed.DamagedData{Disks: observed.SuspectDisks{Own: "sda"}, Repair: observed.Repair{SlowCheck: "a"}}
+	c := words.SayOne(health.Fail(healthcode.DataDamaged, "b", found))
+	c = c.OrElse(c.Escalation.LateStep) // as the collector does
+
+	got := resolved(Damage, factsOf(health.Report{c}), nil).Do
+	if want := words.CheckDisk("b", "sda"); len(got) != 1 || got[0] != want {
+		t.Errorf("the steps are %q, want %q", got, want)
+	}
 }

@@ -1,6 +1,7 @@
 package alarm
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -170,7 +171,7 @@ func resolved(k Kind, problem Facts, now health.Report) Facts {
 			return problem
 		}
 		f.Headline, f.Act = "The data is no longer damaged, but the disk needs checking.", true
-		f.Do = problem.Do[max(0, len(problem.Do)-1):] // the last step names the disk
+		f.Do = []string{cmp.Or(problem.Afterwards, "check the disk with dmesg and smartctl")} // 0.7.0 stores none
 	case LostWrites:
 		f.Headline = "An operator has discarded the saved lost writes."
 		if slices.Equal(problem.Codes, []health.Code{healthcode.ClusterSplit}) {

@@ -48,6 +48,8 @@ type Facts struct {
 	Headline string   `json:"headline,omitempty"`
 	Why      []string `json:"why,omitempty"`
 	Do       []string `json:"do,omitempty"`
+	// Afterwards is the step that remains once the problem is over.
+	Afterwards string `json:"afterwards,omitempty"`
 	// Codes are the conditions that they describe. Act means that one of them needs an operator.
 	Codes []health.Code `json:"codes,omitempty"`
 	Act   bool          `json:"act,omitempty"`
@@ -55,7 +57,7 @@ type Facts struct {
 
 // factsOf describes failing conditions, the worst first.
 func factsOf(r health.Report) Facts {
-	f := Facts{Headline: r[0].Summary}
+	f := Facts{Headline: r[0].Summary, Afterwards: r[0].Get(healthcode.Afterwards)}
 	for i, c := range r {
 		if i > 0 {
 			f.Why = append(f.Why, c.Summary)

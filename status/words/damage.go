@@ -47,7 +47,6 @@ var damageEntries = entries{
 // slowCheck is how long a repair may wait for a recheck or a scrub before the status names it.
 const slowCheck = 10 * time.Minute
 
-// damagedData ends with the step about the disks, which the alarm repeats when the damage is over.
 func damagedData(c health.Condition, p observed.DamagedData) health.Condition {
 	disk := diskOrDirectory(p.Disks.Own)
 	c = c.Say("The data on %s is damaged (%s).", c.Subject, disk).
@@ -58,7 +57,9 @@ func damagedData(c health.Condition, p observed.DamagedData) health.Condition {
 		c = c.IfLasting(slowCheck, "the repair still waits for a check of the data on "+server+": sudo shimctl verify "+
 			"shows its progress or its error. If it makes no progress, the disk there is hung (dmesg)")
 	}
-	return withRepair(c, p.Repair).Do(checkDisks(c.Subject, p.Disks))
+
+	disks := checkDisks(c.Subject, p.Disks)
+	return withRepair(c, p.Repair).Do(disks).With(healthcode.Afterwards, disks)
 }
 
 func repairedData(c health.Condition, p observed.RepairedData) health.Condition {

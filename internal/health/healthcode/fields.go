@@ -18,6 +18,8 @@ const (
 	// Needs says what puts the subject's settings into effect. A failing SettingsUnapplied has it, except
 	// from 0.7.0.
 	Needs health.Field[Need] = "needs"
+	// Afterwards is the step that still applies once the condition is over. DataDamaged has it.
+	Afterwards health.Field[string] = "afterwards"
 
 	// Suspends has the codes whose checks the subject doesn't run, and Runs the optional parts that it
 	// still runs. A failing PartLeftOut has both.
