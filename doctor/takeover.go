@@ -148,10 +148,13 @@ func (n need) conditions(self string, found health.Report) (all health.Report) {
 			c = c.Because(prefixed(self+": ", finding.Lines(f))...).Do(prefixed("on "+self+": ", f.Remedy)...)
 		}
 
-		if len(c.Details) == 0 && len(doubts) > 0 {
+		switch {
+		case len(c.Details) > 0:
+			all = append(all, c)
+		case len(doubts) > 0:
 			all = append(all, health.Unsure(code, self, nil).Say("%s", finding.Text(doubts[0])))
-		} else {
-			all = append(all, c.PassIfEmpty())
+		default:
+			all = append(all, health.Pass(code, self))
 		}
 	}
 	return all

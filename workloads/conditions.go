@@ -244,7 +244,7 @@ func (s standpoint) nodes() (all []health.Condition) {
 
 func (s standpoint) volumes() []health.Condition {
 	if err := s.copiesUnknown; err != nil {
-		return []health.Condition{health.Unsure(healthcode.VolumeDegraded, "", observed.SingleCopies{Error: err.Error()})}
+		return []health.Condition{health.Unsure(healthcode.VolumeDegraded, "", observed.CheckError{Err: err.Error()})}
 	}
 
 	all := []health.Condition{health.Pass(healthcode.VolumeDegraded, "")}

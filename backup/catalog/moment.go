@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"kineshim/internal/timespan"
 )
 
 // Moment is what to restore. Without a time and a revision, it is the newest.
@@ -64,9 +66,7 @@ func (c Catalog) Bases(m Moment) (Catalog, error) {
 
 // Format returns a local time in a form that ParseTime accepts. It rounds up, so that the result
 // includes the moment.
-func Format(t time.Time) string {
-	return t.Add(time.Second - 1).Truncate(time.Second).Local().Format(time.DateTime + " -0700")
-}
+func Format(t time.Time) string { return timespan.Moment(t) }
 
 // ParseTime parses a time as an operator types it: how long ago, or a date and time. Without an
 // offset, it is in now's time zone.

@@ -18,14 +18,6 @@ func (c Condition) Because(details ...string) Condition {
 	return c
 }
 
-// PassIfEmpty turns a failure for which no details were found into a pass.
-func (c Condition) PassIfEmpty() Condition {
-	if len(c.Details) == 0 {
-		return Pass(c.Code, c.Subject)
-	}
-	return c
-}
-
 // Do adds steps for an operator.
 func (c Condition) Do(steps ...string) Condition {
 	c.Remedy = Union(c.Remedy, steps)

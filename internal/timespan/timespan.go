@@ -1,4 +1,4 @@
-// Package timespan formats durations for operators.
+// Package timespan formats durations and times for operators.
 package timespan
 
 import (
@@ -21,3 +21,11 @@ func Format(d time.Duration) string {
 		return fmt.Sprintf("%d d %d h", d/(24*time.Hour), d%(24*time.Hour)/time.Hour)
 	}
 }
+
+// Moment returns a local time in the form that --at takes. It rounds up, so that the result includes t.
+func Moment(t time.Time) string {
+	return t.Add(time.Second - 1).Truncate(time.Second).Local().Format(time.DateTime + " -0700")
+}
+
+// Minute returns, for example, "2027-01-09 16:30 UTC".
+func Minute(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 MST") }

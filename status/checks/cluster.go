@@ -43,7 +43,7 @@ func (v view) available() health.Condition {
 		return health.Fail(health.DatastoreUnavailable, "",
 			observed.LocalOutage{Self: v.GetNode(), Other: v.OtherData(v.GetNode()), Reasons: v.GetNotArmed()})
 	case len(self.GetState().GetSplitFrom()) > 0:
-		return health.Fail(health.DatastoreUnavailable, "", observed.SplitOutage{Advice: v.splitAdvice(self)})
+		return health.Fail(health.DatastoreUnavailable, "", v.splitAdvice(self))
 	}
 	return health.Fail(health.DatastoreUnavailable, "", v.outage())
 }

@@ -9,6 +9,7 @@ import (
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
 	"kineshim/internal/health/observed"
+	"kineshim/internal/timespan"
 	pb "kineshim/proto"
 )
 
@@ -95,7 +96,7 @@ func Verification(i *pb.Integrity) string {
 	}
 	text := "not verified yet"
 	if i.VerifiedUnixMilli != 0 {
-		text = "last verified " + time.UnixMilli(i.VerifiedUnixMilli).UTC().Format("2006-01-02 15:04 MST")
+		text = "last verified " + timespan.Minute(time.UnixMilli(i.VerifiedUnixMilli))
 		if !i.KeysVerified {
 			text += ", but " + KeysUnverified
 		}

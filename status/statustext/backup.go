@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"kineshim/internal/timespan"
 	"kineshim/proto"
 )
 
@@ -68,5 +69,5 @@ func showTime(rfc3339 string) string {
 	if err != nil {
 		return "never"
 	}
-	return t.UTC().Format("2006-01-02 15:04 MST")
+	return timespan.Minute(t)
 }

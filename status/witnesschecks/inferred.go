@@ -19,15 +19,15 @@ const leaderSilent = 5 * time.Second
 
 // situation is who has which role, and who is in contact.
 type situation struct {
-	Standby, Witness string
-	Serving, Armed   bool
-	Unreachable      map[string]bool
+	Standby        string
+	Serving, Armed bool
+	Unreachable    map[string]bool
 }
 
 // situationOf returns what the witness can tell by itself. It exchanges messages with the server that
 // leads, and learns from the cluster record whether the other one could take over.
 func situationOf(r *record.Record, s raftwitness.Status, self string) situation {
-	sit := situation{Witness: self, Unreachable: map[string]bool{}}
+	sit := situation{Unreachable: map[string]bool{}}
 	for _, m := range r.Members {
 		if m.Role == record.Data && m.Name != r.Primary {
 			sit.Standby = m.Name

@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"fmt"
 	"strings"
-	"time"
 
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
 	"kineshim/internal/health/observed"
+	"kineshim/internal/timespan"
 )
 
 var backupWords = table{
@@ -85,11 +85,6 @@ func backupProblem(c health.Condition, detail string) health.Condition {
 		Do("fix the cause, and then check the backup on either server: sudo shimctl backup verify")
 }
 
-// backupTime is in the form that shimctl backup list prints, and that --at takes.
-func backupTime(t time.Time) string {
-	return t.Add(time.Second - 1).Truncate(time.Second).Local().Format(time.DateTime + " -0700")
-}
-
 func backupFinding(c health.Condition, p observed.BackupFinding) health.Condition {
 	return backupProblem(c, p.Text)
 }
@@ -107,7 +102,7 @@ func backupFailure(c health.Condition, p observed.BackupFailure) health.Conditio
 
 func backupLag(c health.Condition, p observed.BackupLag) health.Condition {
 	why := cmp.Or(p.Err, "see the log of "+p.Server)
-	return backupProblem(c, "the backup lacks the changes since "+backupTime(p.Since)+": "+why)
+	return backupProblem(c, "the backup lacks the changes since "+timespan.Moment(p.Since)+": "+why)
 }
 
 func backupWithoutKey(c health.Condition, _ observed.BackupWithoutKey) health.Condition {
@@ -115,7 +110,8 @@ func backupWithoutKey(c health.Condition, _ observed.BackupWithoutKey) health.Co
 }
 
 func overdueVerification(c health.Condition, p observed.OverdueVerification) health.Condition {
-	return backupProblem(c, "the backup has not been verified since "+backupTime(p.Since)+": run shimctl backup verify")
+	since := timespan.Moment(p.Since)
+	return backupProblem(c, "the backup has not been verified since "+since+": run shimctl backup verify")
 }
 
 func pendingBackup(c health.Condition, p observed.PendingBackup) health.Condition {
@@ -147,7 +143,7 @@ func divergedBackup(c health.Condition, p observed.DivergedBackup) health.Condit
 	const restore = "stop k3s on both servers, and run on the primary: sudo shimctl backup restore --history "
 	return c.Say("The servers were rolled back, and lack writes that the backup has.").
 		Because(fmt.Sprintf("the servers were rolled back before %s. The writes that they lost are kept in the "+
-			"backup's history %s", backupTime(p.At), p.Lost)).
+			"backup's history %s", timespan.Moment(p.At), p.Lost)).
 		Do("to keep the present data, under revisions that no client has seen, "+restore+p.Present,
 			"or, to return to the data from before the rollback, "+restore+p.Lost)
 }

@@ -9,6 +9,7 @@ import (
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
 	"kineshim/internal/health/observed"
+	"kineshim/internal/timespan"
 )
 
 var damageWords = table{
@@ -69,7 +70,7 @@ func repairedData(c health.Condition, p observed.RepairedData) health.Condition 
 		what, verb = fmt.Sprintf("The data on %s had failed a check, and passes it now.", c.Subject), "withdrawn"
 	}
 	return c.Say("%s The disk needs checking (%s).", what, diskOrDirectory(p.Disks.Own)).
-		Because(fmt.Sprintf("%s %s; found: %s", verb, c.At.UTC().Format("2006-01-02 15:04 MST"), p.Finding)).
+		Because(fmt.Sprintf("%s %s; found: %s", verb, timespan.Minute(c.At), p.Finding)).
 		Do(checkDisks(c.Subject, p.Disks))
 }
 

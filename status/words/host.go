@@ -7,6 +7,7 @@ import (
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
 	"kineshim/internal/health/observed"
+	"kineshim/internal/timespan"
 )
 
 // hostWords are about a member's own process and machine. Their codes have their entries in other tables.
@@ -94,7 +95,7 @@ func crashingParts(c health.Condition, p observed.CrashingParts) health.Conditio
 	for _, part := range p.LeftOut {
 		until := "it is retried"
 		if !part.RetryAt.IsZero() {
-			until = "at least " + part.RetryAt.UTC().Format("2006-01-02 15:04 MST")
+			until = "at least " + timespan.Minute(part.RetryAt)
 		}
 		c = c.Because(fmt.Sprintf("%s runs without the part %q until %s, so it %s",
 			c.Subject, part.Name, until, effectOfPart[part.Name])).

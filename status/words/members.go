@@ -17,6 +17,9 @@ var membersWords = table{
 	sentences: []sentence{
 		on(fullDisk), on(unwritableDisk), on(witnessDisk), on(overdueCertificates), on(overdueWitnessCertificate),
 		on(unappliedSettings), on(overdueChecks),
+
+		on(unreachableMember), on(cutLink), on(shutDownServer), on(voidServer), on(outOfCluster), on(bothOutOfCluster),
+		on(witnessOutOfCluster), on(notJoined), on(refusedMember), on(outdatedMember), on(refusedVersion),
 	},
 }
 

@@ -11,13 +11,6 @@ import (
 	"kineshim/internal/version"
 )
 
-// membershipWords are about members that take no part. Their entries are in membersWords.
-var membershipWords = table{sentences: []sentence{
-	on(unreachableMember), on(cutLink), on(shutDownServer),
-	on(voidServer), on(outOfCluster), on(bothOutOfCluster), on(witnessOutOfCluster), on(notJoined), on(refusedMember),
-	on(outdatedMember), on(refusedVersion),
-}}
-
 // longGone is longer than a slow reboot with updates.
 const longGone = 15 * time.Minute
 

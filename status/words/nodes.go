@@ -133,10 +133,7 @@ func singleCopies(c health.Condition, p observed.SingleCopies) health.Condition 
 		c = c.Because(fmt.Sprintf("%s has the only good copy of volume %s", one.Node, someOf(one.Volumes)))
 	}
 
-	switch {
-	case p.Error != "":
-		return c.Say("%s", p.Error)
-	case c.Code == healthcode.VolumeSingleCopy:
+	if c.Code == healthcode.VolumeSingleCopy {
 		return c.Say("A Longhorn volume has only one good copy, and is not being rebuilt.")
 	}
 	return c.Say("A Longhorn volume has only one good copy.").

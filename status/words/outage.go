@@ -163,9 +163,9 @@ func localOutage(c health.Condition, p observed.LocalOutage) health.Condition {
 	return asPlan(c.Because(p.Reasons...).Do(checkLink(p.Self, p.Other), stopOther), "")
 }
 
-func splitOutage(c health.Condition, p observed.SplitOutage) health.Condition {
-	return datastoreUnavailable.say(c, ": clients get errors on %s, because the cluster is split.", p.Advice.Finder).
-		Do(endSplit(p.Advice)...)
+func splitOutage(c health.Condition, p observed.SplitAdvice) health.Condition {
+	return datastoreUnavailable.say(c, ": clients get errors on %s, because the cluster is split.", p.Finder).
+		Do(endSplit(p)...)
 }
 
 func inferredOutage(c health.Condition, p observed.InferredOutage) health.Condition {

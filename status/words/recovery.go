@@ -3,11 +3,11 @@ package words
 import (
 	"fmt"
 	"strings"
-	"time"
 
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
 	"kineshim/internal/health/observed"
+	"kineshim/internal/timespan"
 )
 
 var recoveryWords = table{
@@ -68,10 +68,10 @@ func recoveredVolumes(c health.Condition, p observed.RecoveredVolumes) health.Co
 	}
 
 	for _, claim := range p.Claims {
-		lastAlive := moment(claim.LastAlive)
+		lastAlive := timespan.Moment(claim.LastAlive)
 		period := "any files from shortly before " + lastAlive
 		if !claim.BackupAt.IsZero() {
-			period = fmt.Sprintf("the changes from %s to %s", moment(claim.BackupAt), lastAlive)
+			period = fmt.Sprintf("the changes from %s to %s", timespan.Moment(claim.BackupAt), lastAlive)
 		}
 		c = c.Because(fmt.Sprintf("%s lacks %s, which are on %s in %s", claim.Ref, period, claim.From, claim.Path)).
 			Do(fmt.Sprintf("check the applications. If %s was only cut off, it has later changes too", claim.From),
@@ -79,9 +79,4 @@ func recoveredVolumes(c health.Condition, p observed.RecoveredVolumes) health.Co
 					"To list them there: sudo shimctl volumes", claim.From))
 	}
 	return c
-}
-
-// moment rounds up, so that --at with this time includes it.
-func moment(t time.Time) string {
-	return t.Add(time.Second - 1).Truncate(time.Second).Local().Format(time.DateTime + " -0700")
 }

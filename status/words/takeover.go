@@ -130,7 +130,7 @@ func unreadyAPIServers(c health.Condition, p observed.UnreadyAPIServers) health.
 		c = c.Because(fmt.Sprintf("%s: the API server at %s is not ready: %s", c.Subject, s.Name, s.Err))
 	}
 	return c.Say("The load balancer on %s doesn't reach its own Kubernetes API.", c.Subject).
-		Do("check k3s on " + c.Subject + ": systemctl status k3s").
+		Do(checkK3s(c.Subject)).
 		OrElse("if k3s has bind-address or https-listen-port, list both servers' addresses in apiserver.servers: " +
 			"sudo shimctl config edit")
 }

@@ -20,8 +20,7 @@ import (
 var volumesWords = table{
 	entries: volumesEntries,
 	sentences: []sentence{
-		on(uncheckedVolumes), on(failedVolumeBackups), on(failedVolumeUpkeep), on(staleVolumes), on(setAside),
-		on(restoreObstacles),
+		on(failedVolumeBackups), on(failedVolumeUpkeep), on(staleVolumes), on(setAside), on(restoreObstacles),
 	},
 }
 
@@ -62,13 +61,7 @@ const (
 
 func fewVolumes(items []string) []string { return abridge.List(items, maxVolumesListed+1) }
 
-func aboutClaims(claims []string, text string) string {
-	return strings.Join(fewVolumes(claims), ", ") + ": " + text
-}
-
-func uncheckedVolumes(c health.Condition, p observed.UncheckedVolumes) health.Condition {
-	return c.Say("The backups of volumes can't be checked: %s", p.Err)
-}
+func aboutClaims(claims []string, text string) string { return someOf(claims) + ": " + text }
 
 func failedVolumeBackups(c health.Condition, p observed.FailedVolumeBackups) health.Condition {
 	var failures []string

@@ -20,15 +20,14 @@ var tables = []table{
 	databasesWords,
 	datastoreWords,
 	doctorWords,
+	hostWords,
 	membersWords,
-	membershipWords,
 	outageWords,
 	podsWords,
+	recoveryWords,
 	restartsWords,
 	takeoverWords,
 	volumesWords,
-	hostWords,
-	recoveryWords,
 }
 
 // table has the words about one subject.

@@ -30,7 +30,7 @@ func Unobserved(err error) (all []health.Condition) {
 
 		c := health.Pass(check.Code, "")
 		if !errors.Is(err, ErrOff) {
-			c = health.Unsure(check.Code, "", observed.UncheckedVolumes{Err: shorten(err)})
+			c = health.Unsure(check.Code, "", observed.CheckError{Err: "check the backups of volumes: " + shorten(err)})
 		}
 		all = append(all, c)
 	}

@@ -83,7 +83,8 @@ type Split struct {
 	Advice SplitAdvice
 }
 
-// SplitAdvice is what decides how to end a split, as the server Finder sees it.
+// SplitAdvice is what decides how to end a split, as the server Finder sees it. It is also the parameter of
+// that server's outage.
 type SplitAdvice struct {
 	Finder, Other string
 	// ServersDiffer is false if only the witness has another history.

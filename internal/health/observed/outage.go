@@ -71,9 +71,6 @@ type LocalOutage struct {
 	Reasons     []string
 }
 
-// SplitOutage is a server that doesn't serve, because it has found a split.
-type SplitOutage struct{ Advice SplitAdvice }
-
 // InferredOutage is an outage that a witness infers from Raft.
 type InferredOutage struct {
 	Primary, Standby string

@@ -64,11 +64,8 @@ type PowerCut struct {
 	SwitchedOn bool
 }
 
-// SingleCopies are the Longhorn volumes that have one good copy. If Error is set, they are unknown.
-type SingleCopies struct {
-	Copies []Copies
-	Error  string
-}
+// SingleCopies are the Longhorn volumes that have one good copy.
+type SingleCopies struct{ Copies []Copies }
 
 // Copies are the volumes of which a Node has the only good copy.
 type Copies struct {

@@ -4,9 +4,6 @@ import "time"
 
 // In this file, a claim is NAMESPACE/NAME. The types name their server, because the daemon sets the subject later.
 
-// UncheckedVolumes means that the state of the volumes couldn't be read.
-type UncheckedVolumes struct{ Err string }
-
 // FailedVolumeBackups are a server's claims whose last backup has failed. ResticErr is set if restic can't run.
 type FailedVolumeBackups struct {
 	Server, ResticErr string
