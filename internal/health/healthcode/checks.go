@@ -11,6 +11,7 @@ import (
 )
 
 const (
+	ClusterSplit      health.Code = "cluster_split"
 	FailoverPaused    health.Code = "failover_paused"
 	TakeoverBlocked   health.Code = "takeover_blocked"
 	MemberUnreachable health.Code = "member_unreachable"
@@ -19,6 +20,15 @@ const (
 	PostgresNotReady  health.Code = "postgres_not_ready"
 	BulkWrite         health.Code = "bulk_write"
 	AgentStalled      health.Code = "agent_stalled"
+
+	KeysRefused       health.Code = "keys_refused"
+	KeysNearLimit     health.Code = "keys_near_limit"
+	CompactionMissing health.Code = "compaction_missing"
+
+	DatabasesReadOnly    health.Code = "databases_read_only"
+	DatabaseRefused      health.Code = "database_refused"
+	DatabaseDisconnected health.Code = "database_disconnected"
+	OutOfMemory          health.Code = "out_of_memory"
 
 	DiskTrouble         health.Code = "disk_trouble"
 	DataDamaged         health.Code = "data_damaged"
@@ -86,6 +96,22 @@ func Lookup(code health.Code) *Check { return cmp.Or(byCode[code], &noCheck) }
 // IsDue reports whether a condition has been failing for longer than its check tolerates.
 func IsDue(c health.Condition) bool { return c.Fails() && c.Age >= Lookup(c.Code).Grace }
 
+// codesOf returns the codes of the checks that the daemon runs itself, and that cause a kind of alarm.
+func codesOf(alarm string) (codes []health.Code) {
+	for _, c := range Checks {
+		if c.Alarm == alarm && c.Unit == "" {
+			codes = append(codes, c.Code)
+		}
+	}
+	return codes
+}
+
+// WorkloadsCodes returns the checks whose results come from the manager of pods.
+func WorkloadsCodes() []health.Code { return codesOf(Lookup(PodsWaiting).Alarm) }
+
+// BackupCodes returns the checks whose results come from the manager of backups.
+func BackupCodes() []health.Code { return codesOf(Lookup(BackupBehind).Alarm) }
+
 var (
 	noCheck Check
 	byCode  = func() map[health.Code]*Check {
@@ -105,13 +131,15 @@ const (
 )
 
 // Checks is the table of all checks. Reports list conditions of the same impact in this order.
-var Checks = slices.Concat(splitChecks, datastoreChecks, memoryChecks, isolationChecks,
-	podChecks, takeoverChecks, upkeepChecks, volumeChecks, restartChecks, updateChecks, packageChecks, partChecks)
+var Checks = slices.Concat(datastoreChecks, podChecks, takeoverChecks, upkeepChecks, volumeChecks, updateChecks)
 
-// datastoreChecks are about serving, and about failover.
+// datastoreChecks are about serving, failover, and the resources that those need.
 var datastoreChecks = []Check{
-	{Code: health.DatastoreUnavailable, Scope: Cluster, Impact: health.Unavailable, Alarm: "nobody_serves", Grace: failover},
-	{Code: health.WritesStalled, Scope: Cluster, Impact: health.Unavailable, Alarm: "nobody_serves", Grace: failover, Explains: true},
+	{Code: ClusterSplit, Scope: EachServer, Impact: health.NotArmed, Alarm: "lost_writes", Explains: true},
+	{Code: health.DatastoreUnavailable, Scope: Cluster, Impact: health.Unavailable, Alarm: "nobody_serves",
+		Grace: failover},
+	{Code: health.WritesStalled, Scope: Cluster, Impact: health.Unavailable, Alarm: "nobody_serves", Grace: failover,
+		Explains: true},
 
 	{Code: health.FailoverNotArmed, Scope: Cluster, Impact: health.NotArmed, Alarm: "not_armed", Grace: reboot,
 		ImpliedBy: []health.Code{health.DatastoreUnavailable, health.WritesStalled}},
@@ -131,6 +159,18 @@ var datastoreChecks = []Check{
 	{Code: AgentStalled, Scope: EachServer, Impact: health.NotArmed, Alarm: "health", Grace: time.Minute, Explains: true},
 
 	{Code: WritesLost, Scope: EachServer, Impact: health.Attention, Alarm: "lost_writes"},
+
+	// The memory that the keys and their history take.
+	{Code: KeysRefused, Scope: Cluster, Impact: health.Attention, Alarm: "health", Grace: time.Minute},
+	{Code: KeysNearLimit, Scope: Cluster, Impact: health.Attention, Alarm: "health", Grace: reboot,
+		ImpliedBy: []health.Code{KeysRefused}},
+	{Code: CompactionMissing, Scope: Cluster, Impact: health.Attention, Alarm: "health", Grace: reboot},
+
+	// What applications' databases share with the datastore.
+	{Code: DatabasesReadOnly, Scope: EachServer, Impact: health.ApplicationsDown, Alarm: "disk", Grace: failover},
+	{Code: DatabaseRefused, Scope: EachServer, Impact: health.Attention, Alarm: "health"},
+	{Code: DatabaseDisconnected, Scope: EachServer, Impact: health.Notice},
+	{Code: OutOfMemory, Scope: EachServer, Impact: health.Notice},
 }
 
 // upkeepChecks are about addresses, backups, settings and the members' files.

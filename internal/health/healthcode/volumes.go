@@ -29,8 +29,10 @@ const volumeRetry = 15 * time.Minute
 var volumeChecks = []Check{
 	{Code: VolumeBackupFailed, Scope: EachServer, Impact: health.Attention, Alarm: "backup", Grace: volumeRetry,
 		Unit: VolumesUnit},
-	{Code: VolumeBackupOld, Scope: Cluster, Impact: health.Attention, Alarm: "backup", Grace: volumeRetry, Unit: VolumesUnit},
-	{Code: VolumeCheckFailed, Scope: Cluster, Impact: health.Attention, Alarm: "backup", Grace: time.Hour, Unit: VolumesUnit},
+	{Code: VolumeBackupOld, Scope: Cluster, Impact: health.Attention, Alarm: "backup", Grace: volumeRetry,
+		Unit: VolumesUnit},
+	{Code: VolumeCheckFailed, Scope: Cluster, Impact: health.Attention, Alarm: "backup", Grace: time.Hour,
+		Unit: VolumesUnit},
 
 	{Code: VolumeRestoreUnready, Scope: EachServer, Impact: health.Notice, Unit: VolumesUnit},
 	{Code: VolumeSetAside, Scope: EachServer, Impact: health.Notice, Unit: VolumesUnit},
@@ -39,4 +41,18 @@ var volumeChecks = []Check{
 	// It has no Grace: the unit times each application's obstacle, and leaves out planned work.
 	{Code: VolumeRecoveryLapsed, Scope: EachServer, Impact: health.Notice, Alarm: "backup", Unit: VolumesUnit},
 	{Code: VolumeRecovered, Scope: EachServer, Impact: health.Notice, Alarm: "lost_writes", Unit: VolumesUnit},
+}
+
+// Cases returns the parts of a failing condition of which each deserves its own message. Most
+// conditions have none. A case's text doesn't change while it lasts.
+func Cases(c health.Condition) (all []string) {
+	switch c.Code {
+	case VolumeRecovered:
+		return c.Details
+	case VolumeRecoveryLapsed:
+		for _, one := range c.Get(Recoveries) {
+			all = append(all, one.Application)
+		}
+	}
+	return all
 }
