@@ -130,7 +130,8 @@ func TestRun_ShowsASubmittedProblemOnceForEachServer(t *testing.T) {
 		p.Systemd.(fakeSystemd)[ourUnit]["UnitFileState"] = state
 		st := runningStatus()
 		checks.Publish(st, health.Report{
-			health.Fail(healthcode.UnitDisabled, "a", nil).Say("Disabled."), health.Fail(healthcode.UnitDisabled, "b", nil).Say("Disabled."),
+			health.Fail(healthcode.UnitDisabled, "a", nil).Say("Disabled."),
+			health.Fail(healthcode.UnitDisabled, "b", nil).Say("Disabled."),
 		})
 		p.StatusOf = func(context.Context, string) (*proto.StatusResponse, error) { return st, nil }
 		var got []string

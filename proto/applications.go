@@ -29,8 +29,8 @@ func Applications(a appstatus.Applications) *ApplicationList {
 func ApplicationsOf(list *ApplicationList) appstatus.Applications {
 	a := appstatus.Applications{Watched: list != nil, Unknown: list.GetUnknown(), PowerSwitches: list.GetPowerSwitches()}
 	for _, r := range list.GetRows() {
-		row := appstatus.Application{Name: r.Name, Kind: r.Kind, State: appstatus.ApplicationState(r.State), Ready: int(r.Ready),
-			Wanted: int(r.Wanted), On: r.On, IfFails: r.IfFails, Why: r.Why, Needs: r.Needs,
+		row := appstatus.Application{Name: r.Name, Kind: r.Kind, State: appstatus.ApplicationState(r.State),
+			Ready: int(r.Ready), Wanted: int(r.Wanted), On: r.On, IfFails: r.IfFails, Why: r.Why, Needs: r.Needs,
 			Plan: r.Plan, Do: r.Do}
 		for _, v := range r.Volumes {
 			volume := appstatus.Volume{Name: v.Name, On: v.On, BackupUnknown: v.BackupUnknown, Empty: v.Empty}

@@ -54,11 +54,12 @@ func TestStatus_ShowsEachClusterAndWorstExitCode(t *testing.T) {
 		}
 	}
 	cfg.HTTPListen = "LOCALHOST:" + port // a name that the page doesn't know
-	if code, err := status(t.Context(), cfg, statusOptions{wide: true}, &bytes.Buffer{}); code != exitNotServing || err != nil {
+	wide := statusOptions{wide: true}
+	if code, err := status(t.Context(), cfg, wide, &bytes.Buffer{}); code != exitNotServing || err != nil {
 		t.Errorf("by name: %d, %v", code, err)
 	}
 	for want, listen := range map[string]string{"set http_listen": "", "is it running?": "127.0.0.1:1"} {
-		if _, err := status(t.Context(), config.Witness{HTTPListen: listen}, statusOptions{wide: true}, &bytes.Buffer{}); err == nil ||
+		if _, err := status(t.Context(), config.Witness{HTTPListen: listen}, wide, &bytes.Buffer{}); err == nil ||
 			!strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", listen, err, want)
 		}

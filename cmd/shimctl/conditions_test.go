@@ -101,7 +101,8 @@ func TestConditions_WindowDefersOnlyWhatItCures(t *testing.T) {
 		for i := range report {
 			if report[i].Code == healthcode.WindowMissed {
 				report[i].Status = c.window
-				report[i] = report[i].With(healthcode.Defers, []string{string(healthcode.RestartNeeded), string(healthcode.RenewalDue)})
+				report[i] = report[i].With(healthcode.Defers,
+					[]string{string(healthcode.RestartNeeded), string(healthcode.RenewalDue)})
 			}
 		}
 

@@ -202,5 +202,6 @@ func (u *updateRig) requireRebuildAfterCollationChange(database string) {
 		t.Errorf("the first session finds the version current: %q; want t", answer)
 	}
 
-	u.await(cluster.Passing(healthcode.CollationChanged, cluster.A), cluster.Passing(healthcode.CollationChanged, cluster.B))
+	u.await(cluster.Passing(healthcode.CollationChanged, cluster.A),
+		cluster.Passing(healthcode.CollationChanged, cluster.B))
 }

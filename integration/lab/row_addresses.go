@@ -92,7 +92,8 @@ var (
 // awaitMove waits until A reports a member's move, and returns the edit that its remedy asks for.
 func (t *Trial) awaitMove(node string) (edit func(string) string) {
 	old := t.Net.Address(node)
-	t.untilStatus(t.A, "A names both addresses", armWithin, failsNaming(healthcode.MemberUnreachable, node, spareAddress, old))
+	t.untilStatus(t.A, "A names both addresses", armWithin,
+		failsNaming(healthcode.MemberUnreachable, node, spareAddress, old))
 
 	remedy := strings.Join(cluster.Condition(t.status(t.A), healthcode.MemberUnreachable, node).Remedy, "\n")
 	entry := printedMembers.FindString(remedy)

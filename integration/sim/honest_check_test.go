@@ -18,7 +18,8 @@ import (
 const readStatusEvery = 500 * ms
 
 var (
-	diskAlarms = []health.Code{healthcode.DiskTrouble, healthcode.DataDamaged, healthcode.DataRepaired, healthcode.DataSetAside}
+	diskAlarms = []health.Code{healthcode.DiskTrouble, healthcode.DataDamaged, healthcode.DataRepaired,
+		healthcode.DataSetAside}
 	// claimsHarm matches a line that states damage or a loss as a fact.
 	claimsHarm = regexp.MustCompile(`(?i).*(damaged|writes were lost).*`)
 )

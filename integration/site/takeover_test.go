@@ -86,7 +86,8 @@ func (s *shop) brokenNeeds() []brokenNeed {
 		{code: healthcode.RenewalDue, fault: ageCertificate(30),
 			remedy: "sudo shimctl maintenance restart --k3s", fix: "sudo shimctl maintenance restart --k3s --yes"},
 		{code: healthcode.K3sCertificateExpired, fault: ageCertificate(0), remedy: `(sudo systemctl restart k3s)`},
-		{code: healthcode.NodeNotReady, fault: "systemctl stop k3s", remedy: "check k3s on node2", fix: "systemctl start k3s"},
+		{code: healthcode.NodeNotReady, fault: "systemctl stop k3s", remedy: "check k3s on node2",
+			fix: "systemctl start k3s"},
 	}
 }
 

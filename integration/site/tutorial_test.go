@@ -95,7 +95,8 @@ func (s *tutorial) cutPower() {
 	s.Node1.Run(s.page.Block("promote node1"))
 	s.Node1.PowerOff()
 	restore := s.page.Command("volumes restore")
-	s.Node2.Until(s.page.Command("shimctl status")+" || true", "node2 is the primary", string(healthcode.PodsPinned), restore)
+	s.Node2.Until(s.page.Command("shimctl status")+" || true", "node2 is the primary", string(healthcode.PodsPinned),
+		restore)
 	s.Witness.Run("! " + s.api(notesReadme))
 
 	began := time.Now()

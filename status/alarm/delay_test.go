@@ -18,7 +18,8 @@ func afterOutage(t *testing.T) *world {
 	w.observe(4*time.Minute+40*time.Second, down(healthcode.PodsWaiting, "shop/db"))
 
 	restored := health.Pass(healthcode.PodsPinned, "")
-	restored = restored.With(healthcode.Restores, []healthcode.Restore{{Claim: "shop/data", At: w.now.Add(-time.Minute), BackupAt: anyTime}})
+	restored = restored.With(healthcode.Restores,
+		[]healthcode.Restore{{Claim: "shop/data", At: w.now.Add(-time.Minute), BackupAt: anyTime}})
 	w.armed = true
 	w.observe(40*time.Second, restored)
 	w.expect("a workloads wrong", "a workloads well")

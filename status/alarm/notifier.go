@@ -84,7 +84,8 @@ func New(cfg Config) *Notifier {
 	n := &Notifier{cfg: cfg, after: map[Kind]time.Duration{
 		NobodyServes: cmp.Or(cfg.Settings.NobodyServesAfter, config.DefaultNobodyServesAfter),
 		NotArmed:     cmp.Or(cfg.Settings.NotArmedAfter, config.DefaultNotArmedAfter),
-		Disk:         healthcode.Lookup(healthcode.DiskTrouble).Grace, Certificate: healthcode.Lookup(healthcode.CertificateExpiring).Grace,
+		Disk:         healthcode.Lookup(healthcode.DiskTrouble).Grace,
+		Certificate:  healthcode.Lookup(healthcode.CertificateExpiring).Grace,
 
 		siteUnreachable: cmp.Or(cfg.Settings.NobodyServesAfter, config.DefaultSiteUnreachableAfter),
 	}}

@@ -29,7 +29,8 @@ func (w *world) last() Message { return w.messages[len(w.messages)-1] }
 // kind that have fired are OK, and an outage that lasts is never left unannounced.
 func TestNotifier_SendsOnlyWhatIsTrue(t *testing.T) {
 	testenv.Slow(t, "simulates hours")
-	codes := []health.Code{healthcode.PodsWaiting, healthcode.PodsPending, healthcode.BackupBehind, healthcode.BackupDumpFailing}
+	codes := []health.Code{healthcode.PodsWaiting, healthcode.PodsPending, healthcode.BackupBehind,
+		healthcode.BackupDumpFailing}
 	for seed := range uint64(5) {
 		r, w := rand.New(rand.NewPCG(seed, 0)), newWorld(t, "abw")
 		w.observed = make([]health.Condition, len(codes))
@@ -56,7 +57,8 @@ func TestNotifier_SendsOnlyWhatIsTrue(t *testing.T) {
 				}
 			}
 			sent := slices.DeleteFunc(slices.Clone(w.messages), func(m Message) bool { return m.Kind != Workloads })
-			if c.Fails() && healthcode.Lookup(c.Code).Impact.IsOutage() && (len(sent) == 0 || sent[len(sent)-1].State != stateFiring) {
+			if c.Fails() && healthcode.Lookup(c.Code).Impact.IsOutage() &&
+				(len(sent) == 0 || sent[len(sent)-1].State != stateFiring) {
 				t.Fatalf("seed %d: %s was not announced: %q", seed, c.Code, w.got)
 			}
 		}

@@ -21,7 +21,8 @@ func TestClosing_NamesRestoresOfItsOwnOutage(t *testing.T) {
 		w.expect(sender + " workloads wrong")
 
 		restored := health.Pass(healthcode.PodsPinned, "")
-		restored = restored.With(healthcode.Restores, []healthcode.Restore{{Claim: "shop/data", At: w.now, BackupAt: anyTime}})
+		restored = restored.With(healthcode.Restores,
+			[]healthcode.Restore{{Claim: "shop/data", At: w.now, BackupAt: anyTime}})
 		w.observe(2*time.Minute, restored)
 		w.expect(sender + " workloads well")
 		const want = "may lack recent changes.\n\nAction is required.\n" +

@@ -15,7 +15,8 @@ func TestOwnExclusion_RefersOnlyToAServerThatIsAMember(t *testing.T) {
 			{Name: "b", Role: "data", Reachable: true, State: &pb.NodeState{Void: otherVoid}},
 		}})
 		text := words.Headline(r) + strings.Join(r.Do(), "\n")
-		if strings.Contains(text, "status on b") != refers || strings.Contains(text, "on b: shimctl node replace") != refers ||
+		if strings.Contains(text, "status on b") != refers ||
+			strings.Contains(text, "on b: shimctl node replace") != refers ||
 			strings.Count(text, "serve --alone --force") != 1 {
 			t.Errorf("b is void for %q: %s", otherVoid, text)
 		}

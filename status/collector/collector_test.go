@@ -29,7 +29,9 @@ func healthyExcept(conditions ...health.Condition) health.Report {
 
 func TestCollect_SilenceIsNotHealthy(t *testing.T) {
 	r := (&collector.Collector{Self: "a"}).Collect(began, nil, cluster(nil, nil))
-	known := r.Where(func(c health.Condition) bool { return c.Status != health.Unknown && c.Code != healthcode.CheckUnknown })
+	known := r.Where(func(c health.Condition) bool {
+		return c.Status != health.Unknown && c.Code != healthcode.CheckUnknown
+	})
 	if r.Healthy() || r.Serving() || r.Armed() || len(known) > 0 {
 		t.Errorf("%+v", known)
 	}
@@ -41,11 +43,13 @@ func TestCollect_SilenceIsNotHealthy(t *testing.T) {
 func TestCollect_LeftOutPartExplainsOnlyItsUnknownChecks(t *testing.T) {
 	leftOut := health.Fail(healthcode.PartLeftOut, "b", nil).Say("crashed")
 	leftOut = leftOut.Add(healthcode.Suspends, healthcode.PortBlocked, healthcode.BackupBehind)
-	own := healthyExcept(leftOut, health.Unsure(healthcode.PortBlocked, "a", nil), health.Unsure(healthcode.PortBlocked, "b", nil),
+	own := healthyExcept(leftOut, health.Unsure(healthcode.PortBlocked, "a", nil),
+		health.Unsure(healthcode.PortBlocked, "b", nil),
 		health.Fail(healthcode.BackupBehind, "", nil).Say("behind"), health.Unsure(healthcode.PackageMissing, "b", nil))
 
 	r := (&collector.Collector{Self: "a"}).Collect(began, own, cluster(nil, nil))
-	if got, want := r.Where(health.Condition.IsDoubtful).Keys(), []string{"package_missing (b)"}; !slices.Equal(got, want) {
+	got, want := r.Where(health.Condition.IsDoubtful).Keys(), []string{"package_missing (b)"}
+	if !slices.Equal(got, want) {
 		t.Errorf("doubtful: %q; want %q", got, want)
 	}
 	if got, want := r.Problems().Keys(), []string{"backup_behind", "part_left_out (b)"}; !slices.Equal(got, want) {
@@ -63,7 +67,8 @@ func TestCollect_LastingUnknown(t *testing.T) {
 		"b doesn't answer": {healthyExcept(unknown), nil, true},
 		"b doesn't know": {healthyExcept(unknown),
 			health.Report{{Code: healthcode.CertificateExpiring, Subject: "b", Impact: health.Attention}}, true},
-		"b knows":                 {healthyExcept(unknown), health.Report{health.Pass(healthcode.CertificateExpiring, "b")}, false},
+		"b knows": {healthyExcept(unknown), health.Report{health.Pass(healthcode.CertificateExpiring, "b")},
+			false},
 		"b is an older release":   {healthyExcept(unknown), health.Report{}, false},
 		"b is known to be down":   {healthyExcept(unknown, healthtest.Unreachable("b", true)), nil, false},
 		"the witness is down too": {healthyExcept(unknown, healthtest.Unreachable("w", false)), nil, true},
@@ -89,7 +94,8 @@ func TestCollect_ShortGapsInReportsDoNotAddUp(t *testing.T) {
 	collector := collector.Collector{Self: "a"}
 	own := healthyExcept(health.Unsure(healthcode.CertificateExpiring, "b", nil))
 	collector.Collect(began, own, cluster(nil, nil))
-	collector.Collect(began.Add(time.Second), own, cluster(health.Report{health.Pass(healthcode.CertificateExpiring, "b")}, nil))
+	collector.Collect(began.Add(time.Second), own,
+		cluster(health.Report{health.Pass(healthcode.CertificateExpiring, "b")}, nil))
 
 	if got := collector.Collect(began.Add(time.Hour), own, cluster(nil, nil)).Warnings(); got != nil {
 		t.Errorf("warnings at the start of the second gap = %q, want none", got)
@@ -101,7 +107,8 @@ func TestCollect_AdviceToWaitExpires(t *testing.T) {
 	advice := func(after time.Duration, progress string) string {
 		r := collector.Collect(began.Add(after), healthyExcept(
 			healthtest.Failover(false).Wait("general advice", "general advice", ""),
-			health.Fail(healthcode.PostgresNotReady, "b", nil).Say("b is cloning.").Wait("wait", "stuck", progress)), cluster(nil, nil))
+			health.Fail(healthcode.PostgresNotReady, "b", nil).Say("b is cloning.").Wait("wait", "stuck", progress)),
+			cluster(nil, nil))
 		c := r.Get(health.FailoverNotArmed, "")
 		if !strings.HasSuffix(words.Headline(r), "Cause: b is cloning.") || c.Waiting != (c.Remedy[0] == "wait") {
 			t.Errorf("%s %+v", words.Headline(r), c)
@@ -123,7 +130,8 @@ func TestCollect_AdviceToWaitExpires(t *testing.T) {
 
 func TestCollect_WitnessSpeaksOnlyForItself(t *testing.T) {
 	forged, err := health.Decode(health.Report{
-		{Code: health.DatastoreUnavailable, Status: health.OK}, {Code: healthcode.DiskTrouble, Subject: "b", Status: health.Failing},
+		{Code: health.DatastoreUnavailable, Status: health.OK},
+		{Code: healthcode.DiskTrouble, Subject: "b", Status: health.Failing},
 		{Code: "later_check", Subject: "w", Status: health.Failing, Impact: health.Unavailable, Summary: "one\n\x1b[2Jtwo"},
 	}.Encode(""))
 	r := (&collector.Collector{Self: "a"}).Collect(began, nil, cluster(nil, forged))
@@ -136,7 +144,8 @@ func TestCollect_WitnessSpeaksOnlyForItself(t *testing.T) {
 func TestEncode_PassesOnNothingFromOthers(t *testing.T) {
 	r := (&collector.Collector{Self: "a"}).Collect(began, nil, cluster(health.Report{healthtest.FullDisk("b")}, nil))
 	sent, err := health.Decode(r.Encode("a"))
-	if !r.Get(healthcode.DiskTrouble, "b").Fails() || sent.Get(healthcode.DiskTrouble, "b").Status != health.Unknown || err != nil {
+	if !r.Get(healthcode.DiskTrouble, "b").Fails() || sent.Get(healthcode.DiskTrouble, "b").Status != health.Unknown ||
+		err != nil {
 		t.Errorf("has %+v, sends %+v, %v", r.Problems(), sent.Problems(), err)
 	}
 }

@@ -61,7 +61,8 @@ func (f Fault) topic() string {
 	}
 
 	check := healthcode.Lookup(f.Code)
-	if check.Explains || check.Impact.Rank() >= health.NotArmed.Rank() || check.Alarm == healthcode.Lookup(healthcode.PodsWaiting).Alarm {
+	if check.Explains || check.Impact.Rank() >= health.NotArmed.Rank() ||
+		check.Alarm == healthcode.Lookup(healthcode.PodsWaiting).Alarm {
 		return ""
 	}
 	return check.Alarm

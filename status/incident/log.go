@@ -124,7 +124,8 @@ func isWorthRecording(c health.Condition) bool {
 		return false
 	case c.ImpliedBy != "" && c.Code != healthcode.MemberUnreachable:
 		return false
-	case c.Impact.Rank() >= health.NotArmed.Rank(), c.Code == healthcode.NodeNotReady, c.Code == healthcode.KubernetesUnreachable:
+	case c.Impact.Rank() >= health.NotArmed.Rank(),
+		c.Code == healthcode.NodeNotReady, c.Code == healthcode.KubernetesUnreachable:
 		return c.Age >= minAge
 	}
 	return healthcode.Lookup(c.Code).Alarm != "" && healthcode.IsDue(c)

@@ -9,9 +9,9 @@ import (
 
 // needNetwork are the checks that a server fails when it is cut off.
 var needNetwork = []health.Code{
-	healthcode.MemberUnreachable, healthcode.KubernetesUnreachable, healthcode.APIServerUnreachable, healthcode.NodeNotReady,
-	healthcode.ListenAddressAbsent, healthcode.PowerSwitchTrouble, healthcode.TakeoverBlocked, healthcode.BackupBehind,
-	healthcode.AlarmsFailing,
+	healthcode.MemberUnreachable, healthcode.KubernetesUnreachable, healthcode.APIServerUnreachable,
+	healthcode.NodeNotReady, healthcode.ListenAddressAbsent, healthcode.PowerSwitchTrouble, healthcode.TakeoverBlocked,
+	healthcode.BackupBehind, healthcode.AlarmsFailing,
 }
 
 // lacksCarrier reports whether the link of a virtual address is down on the server.

@@ -48,9 +48,10 @@ func (v view) cannotRunPods(server string) bool {
 
 // isUnprepared reports whether some applications may not work if only this server is left.
 func (v view) isUnprepared(server string) bool {
-	return v.fails("", healthcode.VolumeDegraded) || v.fails(server, healthcode.APIServerUnreachable, healthcode.PortBlocked,
-		healthcode.AddressTrouble, healthcode.PackageMissing, healthcode.SecretsKeyUnshared, healthcode.K3sOptionsDiffer,
-		healthcode.AddonsNotSpread, healthcode.PowerSwitchTrouble, healthcode.RouteThroughMember)
+	return v.fails("", healthcode.VolumeDegraded) || v.fails(server,
+		healthcode.APIServerUnreachable, healthcode.PortBlocked, healthcode.AddressTrouble, healthcode.PackageMissing,
+		healthcode.SecretsKeyUnshared, healthcode.K3sOptionsDiffer, healthcode.AddonsNotSpread,
+		healthcode.PowerSwitchTrouble, healthcode.RouteThroughMember)
 }
 
 // applicationsWithout qualifies the text about a loss that the datastore survives.

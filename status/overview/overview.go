@@ -98,7 +98,8 @@ func (v view) state() State {
 // headline has the keywords that the manual documents.
 func (v view) headline() string {
 	datastore := v.Get(health.DatastoreUnavailable, "")
-	unheld := slices.ContainsFunc(v.servers(), func(server string) bool { return v.fails(server, healthcode.AddressNotHeld) })
+	lacksAddress := func(server string) bool { return v.fails(server, healthcode.AddressNotHeld) }
+	unheld := slices.ContainsFunc(v.servers(), lacksAddress)
 
 	switch worst := v.Worst(); {
 	case datastore.Get(healthcode.SiteUnreachable):

@@ -69,7 +69,8 @@ func TestLive_ExplainsUnknownCodes(t *testing.T) {
 
 func TestLive_LocatesPagesOnlyForTheBrowser(t *testing.T) {
 	const step = "see docs/recover/emergency.md"
-	p := pageOf(reportWith(health.Fail(healthcode.DiskTrouble, "a", nil).Say("It fails.").Because(step + " for why").Do(step)))
+	failing := health.Fail(healthcode.DiskTrouble, "a", nil).Say("It fails.").Because(step + " for why").Do(step)
+	p := pageOf(reportWith(failing))
 
 	view, _ := p.live("")
 	want := []string{"see /usr/share/doc/kineshim/docs/recover/emergency.md"}

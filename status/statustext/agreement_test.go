@@ -82,7 +82,8 @@ func TestFacts_NoPartContradictsAnother(t *testing.T) {
 	checker := pagetest.New(t)
 	for _, w := range worlds() {
 		st := w.status()
-		r := (&collector.Collector{Self: w.self}).Collect(time.Now(), checks.Datastore(st, time.Now()), checkstest.Members(st))
+		r := (&collector.Collector{Self: w.self}).Collect(time.Now(), checks.Datastore(st, time.Now()),
+			checkstest.Members(st))
 
 		var c statuspage.Cluster
 		c.Show(r, statustext.Facts(st))

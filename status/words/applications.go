@@ -146,7 +146,8 @@ func pendingPods(c health.Condition, p observed.PendingPods) health.Condition {
 	lost, ok := lostServer(p.PodOutage)
 	switch {
 	case len(p.Moves) == len(p.Workloads):
-		return applicationsAreDown.say(c, ": a move of their volumes has failed.").With(healthcode.Fate, "down after a failed move")
+		return applicationsAreDown.say(c, ": a move of their volumes has failed.").
+			With(healthcode.Fate, "down after a failed move")
 	case len(p.Down) == 0:
 		return applicationsAreDown.say(c, ": their server is back, but they haven't become ready.").
 			With(healthcode.Fate, "not ready, although the server is back").Do(describe)
@@ -154,7 +155,8 @@ func pendingPods(c health.Condition, p observed.PendingPods) health.Condition {
 		return withoutSurvivor(c, p.PodOutage)
 	case p.InMaintenance != "":
 		return applicationsAreDown.say(c, ": %s is down, and %s is in maintenance.", lost.Name, p.InMaintenance).
-			With(healthcode.Fate, "stays down until the maintenance of "+p.InMaintenance+" ends").Do(endMaintenance(p.InMaintenance))
+			With(healthcode.Fate, "stays down until the maintenance of "+p.InMaintenance+" ends").
+			Do(endMaintenance(p.InMaintenance))
 	}
 	return applicationsAreDown.say(c, ": %s is down, and their replacement pods are not ready.", lost.Name).
 		With(healthcode.Fate, "replaced on "+p.Survivor+", but not ready").Do(describe)

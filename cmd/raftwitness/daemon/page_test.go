@@ -151,7 +151,8 @@ func TestSeen_NoPartContradictsAnother(t *testing.T) {
 	serving := health.Pass(health.DatastoreUnavailable, "")
 	outage := health.Fail(health.DatastoreUnavailable, "", nil).Say("DATASTORE UNAVAILABLE")
 	disarmed := healthtest.Failover(false)
-	together := []health.Condition{health.Pass(healthcode.MemberUnreachable, "a"), health.Pass(healthcode.MemberUnreachable, "b")}
+	together := []health.Condition{health.Pass(healthcode.MemberUnreachable, "a"),
+		health.Pass(healthcode.MemberUnreachable, "b")}
 	report := func(own ...health.Condition) health.Report {
 		servers := []collector.Member{{Name: "a", Server: true}, {Name: "b", Server: true}}
 		return (&collector.Collector{}).Collect(time.Now(), append(own, together...), servers)

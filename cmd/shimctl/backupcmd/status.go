@@ -42,7 +42,9 @@ The exit code is 1 if no backup is set up or running, or if one of its checks fa
 
 func showStatus(out io.Writer, st *proto.StatusResponse) error {
 	report := checks.Report(st)
-	ofBackup := report.Where(func(c health.Condition) bool { return alarm.Kind(healthcode.Lookup(c.Code).Alarm) == alarm.Backup })
+	ofBackup := report.Where(func(c health.Condition) bool {
+		return alarm.Kind(healthcode.Lookup(c.Code).Alarm) == alarm.Backup
+	})
 	o := statustext.Overview(st, report)
 
 	columns, _ := termsafe.Size(out)

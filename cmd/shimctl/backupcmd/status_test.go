@@ -22,11 +22,14 @@ func TestBackupStatus(t *testing.T) {
 		code   int
 		says   string
 	}{
-		"current":           {stored, passed, exitcode.OK, "backup to /mnt/nas: all changes are stored"},
-		"unrelated problem": {stored, healthtest.Report(*healthcode.Lookup(healthcode.DiskTrouble)), exitcode.OK, "is backed up"},
-		"not set up":        {nil, passed, exitcode.Failed, "shimctl backup setup"},
-		"behind":            {stored, healthtest.Report(*healthcode.Lookup(healthcode.BackupBehind)), exitcode.Failed, "backup_behind"},
-		"outage":            {stored, healthtest.Report(*healthcode.Lookup(health.DatastoreUnavailable)), exitcode.Failed, "unknown"},
+		"current": {stored, passed, exitcode.OK, "backup to /mnt/nas: all changes are stored"},
+		"unrelated problem": {stored, healthtest.Report(*healthcode.Lookup(healthcode.DiskTrouble)), exitcode.OK,
+			"is backed up"},
+		"not set up": {nil, passed, exitcode.Failed, "shimctl backup setup"},
+		"behind": {stored, healthtest.Report(*healthcode.Lookup(healthcode.BackupBehind)), exitcode.Failed,
+			"backup_behind"},
+		"outage": {stored, healthtest.Report(*healthcode.Lookup(health.DatastoreUnavailable)), exitcode.Failed,
+			"unknown"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			st := clitest.Paired()

@@ -60,10 +60,11 @@ func TestStatus_CheckFailsUnlessHealthy(t *testing.T) {
 		st           *proto.StatusResponse
 		plain, check int
 	}{
-		"healthy":           {with(healthtest.Passed("a", "b", "w")), exitcode.OK, exitcode.OK},
-		"applications down": {with(healthtest.Report(*healthcode.Lookup(healthcode.PodsWaiting))), exitcode.OK, exitcode.NotArmed},
-		"no result":         {with(unknown), exitcode.OK, exitcode.NotArmed},
-		"unavailable":       {Orphaned(), exitcode.NotServing, exitcode.NotServing},
+		"healthy": {with(healthtest.Passed("a", "b", "w")), exitcode.OK, exitcode.OK},
+		"applications down": {with(healthtest.Report(*healthcode.Lookup(healthcode.PodsWaiting))), exitcode.OK,
+			exitcode.NotArmed},
+		"no result":   {with(unknown), exitcode.OK, exitcode.NotArmed},
+		"unavailable": {Orphaned(), exitcode.NotServing, exitcode.NotServing},
 	} {
 		t.Run(name, func(t *testing.T) {
 			sockets := []string{Serve(t, &FakeNode{OnStatus: Always(c.st)})}

@@ -15,7 +15,8 @@ func TestRenderApplications(t *testing.T) {
 		{Name: "shop/db", State: appstatus.AppUp, Ready: 1, Wanted: 2, On: node1, IfFails: appstatus.StaysDown,
 			Why:     []string{"pinned: local volume data"},
 			Volumes: []appstatus.Volume{{Name: "data", On: node1, BackupAt: now.Add(-time.Hour)}}},
-		{Name: "shop/till", State: appstatus.AppDown, Volumes: []appstatus.Volume{{Name: "a"}, {Name: "b", BackupUnknown: true}}},
+		{Name: "shop/till", State: appstatus.AppDown,
+			Volumes: []appstatus.Volume{{Name: "a"}, {Name: "b", BackupUnknown: true}}},
 	}})
 	var out strings.Builder
 	renderApplications(&out, proto.ApplicationsOf(sent), now)

@@ -13,7 +13,8 @@ import (
 // wording are the folders that may give a condition its sentences, or copy them. Only shimctl links doctor.
 var wording = []string{"internal/health", "proto", "status/words", "status/collector", "status/healthtest", "doctor"}
 
-var wordsACondition = regexp.MustCompile(`\)\.\s*Say\(|\.\s*(Because|OrElse|IfLasting)\(|health\.Condition\{[^}]*Summary:`)
+var wordsACondition = regexp.MustCompile(
+	`\)\.\s*Say\(|\.\s*(Because|OrElse|IfLasting)\(|health\.Condition\{[^}]*Summary:`)
 
 func TestParts_ReportParametersInsteadOfSentences(t *testing.T) {
 	files := 0

@@ -145,7 +145,9 @@ func (a Applications) Summary() string {
 // it. Unless complete, others may be down too.
 func DownApplications(r health.Report) (names []string, complete bool) {
 	complete = true
-	for _, code := range []health.Code{healthcode.AddressWithoutNode, healthcode.PodsWaiting, healthcode.PodsPending, healthcode.PodsPinned} {
+	for _, code := range []health.Code{
+		healthcode.AddressWithoutNode, healthcode.PodsWaiting, healthcode.PodsPending, healthcode.PodsPinned,
+	} {
 		c := r.Get(code, "")
 		names = health.Union(names, c.Applications)
 		named := len(c.Applications) > 0 && len(c.Applications) < health.MaxItems // older releases name none
@@ -220,7 +222,9 @@ func (a *Application) qualify(r health.Report) {
 	a.Ready -= len(a.On) - len(on) // each has at least one
 	a.On = on
 	failsElsewhere := func(code health.Code) bool {
-		return slices.ContainsFunc(r, func(c health.Condition) bool { return c.Code == code && c.Fails() && c.Subject != a.On[0] })
+		return slices.ContainsFunc(r, func(c health.Condition) bool {
+			return c.Code == code && c.Fails() && c.Subject != a.On[0]
+		})
 	}
 	switch {
 	case a.IfFails == StaysDown || a.IfFails == LeftToKubernetes:

@@ -49,7 +49,8 @@ func (a *Application) addRecovery(r health.Report) {
 // whyNoForecast is about an application that has opted in, and is on the given machines.
 func whyNoForecast(r health.Report, on []string) string {
 	for _, c := range r {
-		failsAltogether := c.Code == healthcode.VolumeRecoveryUnready && len(c.Get(healthcode.Recoveries)) == 0 && len(c.Details) > 0
+		failsAltogether := c.Code == healthcode.VolumeRecoveryUnready && len(c.Get(healthcode.Recoveries)) == 0 &&
+			len(c.Details) > 0
 		if failsAltogether && !slices.Contains(on, c.Subject) {
 			return "no automatic recovery: " + c.Details[0]
 		}

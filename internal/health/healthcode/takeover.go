@@ -42,8 +42,7 @@ var takeoverChecks = []Check{
 		ImpliedBy: []health.Code{MemberUnreachable, MemberExcluded, NodeNotReady, ListenAddressAbsent}, Mutual: true},
 	{Code: RouteThroughMember, Scope: EachMember, Impact: health.Attention, Alarm: "health", Grace: reboot},
 	{Code: PowerSwitchTrouble, Scope: EachServer, Impact: health.Attention, Alarm: "health", Grace: reboot,
-		Unit:      ChecksUnit,
-		ImpliedBy: []health.Code{MemberUnreachable, MemberExcluded}, Mutual: true},
+		Unit: ChecksUnit, ImpliedBy: []health.Code{MemberUnreachable, MemberExcluded}, Mutual: true},
 	{Code: AddonsNotSpread, Scope: EachServer, Impact: health.Attention, Alarm: "health", Grace: rollingChange,
 		Unit: ChecksUnit,
 		ImpliedBy: []health.Code{
