@@ -53,8 +53,9 @@ func TestInferred_WitnessAloneGivesAPlan(t *testing.T) {
 				"check the power and network of b", "both permanently lost, give up the writes", "emergency.md",
 			}
 			plan := report.Get(health.DatastoreUnavailable, "")
-			if cause.Summary != "a is unreachable. b is unreachable." || !slices.EqualFunc(cause.Do, want, strings.Contains) {
-				t.Errorf("in sync %q: got %q, %q; want %q", inSync, cause.Summary, cause.Do, want)
+			steps := slices.Concat(cause.Do, cause.Fallbacks)
+			if cause.Summary != "a is unreachable. b is unreachable." || !slices.EqualFunc(steps, want, strings.Contains) {
+				t.Errorf("in sync %q: got %q, %q; want %q", inSync, cause.Summary, steps, want)
 			}
 			if !slices.EqualFunc(plan.Fallbacks, want[3:], strings.Contains) {
 				t.Errorf("in sync %q: the fallbacks are %q, want %q", inSync, plan.Fallbacks, want[3:])
