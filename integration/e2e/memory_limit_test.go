@@ -56,7 +56,9 @@ func TestMemoryLimit_AlarmRefusalAndWayOut(t *testing.T) {
 		t.Fatalf("error %v after %d keys; want NOSPACE", err, keys.Count)
 	}
 	r.reports(t, cluster.A, cluster.Failing(healthcode.KeysRefused, ""))
-	must(t, prints(r.shimctlCommand(ctx, cluster.A, "status"), 0, "64.0 MiB of b", "#the-keys-outgrow-memory"))
+	must(t, prints(r.shimctlCommand(ctx, cluster.A, "status"), 0, "64.0 MiB of b", "#the-keys-outgrow-memory",
+		"shimctl status usage --sort keys"))
+	must(t, r.mostNumerous(ctx, cluster.A, "events", keys.Count))
 
 	must(t, r.KillNode(cluster.A))
 	r.eventually(t, "an update after the failover", func(ctx context.Context) error {

@@ -48,6 +48,7 @@ type API struct {
 	HostFiles     pb.HostFilesControlServer
 	HostReport    *hostreport.Store
 	Databases     pb.DatabasesServer
+	Usage         Usage
 	// Parts decides whether Alarms, Workloads and Backup may be called.
 	Parts *monitoring.Parts
 	// Complete adds the health report to the agent's status.
@@ -75,6 +76,7 @@ func (a *API) LocalServer() *grpc.Server {
 	pb.RegisterHostFilesControlServer(s, a.HostFiles)
 	pb.RegisterDatabasesServer(s, a.Databases)
 	pb.RegisterHostChecksControlServer(s, a.HostReport)
+	pb.RegisterUsageControlServer(s, a.Usage)
 	pb.RegisterProfilesControlServer(s, profilesControl{})
 	pb.RegisterLostWritesControlServer(s, lostwrites.Server{Archive: a.Agent.LostWrites, Log: a.Log})
 	return s

@@ -34,7 +34,7 @@ var datastoreEntries = entries{
 	},
 	healthcode.KeysNearLimit: {
 		Meaning: "The keys and their history take over 70% of [their memory limit](../reference/memory.md#the-keys).",
-		Remedy:  "[Delete keys, or add memory](emergency.md#the-keys-outgrow-memory).",
+		Remedy:  keysRemedy,
 	},
 	health.DatastoreUnavailable: {
 		Meaning: "No server answers etcd clients, so `kubectl` fails. Without a primary, websites at the " +
@@ -58,7 +58,7 @@ var datastoreEntries = entries{
 	healthcode.KeysRefused: {
 		Meaning: "The keys have reached their memory limit, so no object can be created, not even a pod. " +
 			"Reads, updates and deletes still work.",
-		Remedy: "[Delete keys, or add memory](emergency.md#the-keys-outgrow-memory).",
+		Remedy: keysRemedy,
 	},
 	healthcode.CompactionMissing: {
 		Meaning: "Clients keep writing, but none compacts the history, so it grows in memory and on disk.",
@@ -70,6 +70,9 @@ var datastoreEntries = entries{
 		Remedy:  "[Keep one side, and replace the other](split.md).",
 	},
 }
+
+const keysRemedy = "Run `sudo shimctl status usage --sort keys`, and " +
+	"[delete keys, or add memory](emergency.md#the-keys-outgrow-memory)."
 
 const investigate = "run shimctl doctor on both data nodes, and read kineshim's log there (journalctl -u kineshim)"
 
@@ -225,8 +228,8 @@ func keysMemory(c health.Condition, p observed.KeysMemory) health.Condition {
 			bytesize.Format(p.KeysBytes), bytesize.Format(p.HistoryBytes)),
 		fmt.Sprintf("the limit for new keys is %s, which is %s the %s of %s",
 			bytesize.Format(p.LimitBytes), reason, bytesize.Format(p.ServerBytes), p.Server),
-	).Do("stop whatever creates objects, and delete some, or add memory: " +
-		"see docs/recover/emergency.md#the-keys-outgrow-memory")
+	).Do("find the most numerous objects: sudo shimctl status usage --sort keys",
+		"stop whatever creates them, and delete some, or add memory: see docs/recover/emergency.md#the-keys-outgrow-memory")
 }
 
 func uncompactedHistory(c health.Condition, p observed.UncompactedHistory) health.Condition {

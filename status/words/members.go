@@ -41,7 +41,8 @@ var membersEntries = entries{
 	},
 	healthcode.DiskTrouble: {
 		Meaning: "A member's disk is nearly full, or not writable.",
-		Remedy:  "[Free some space](../operate/operations.md#the-disk-is-nearly-full), or look for errors in `dmesg`.",
+		Remedy: "[Free some space](../operate/operations.md#the-disk-is-nearly-full), or look for errors in `dmesg`. " +
+			"On a server, `sudo shimctl status usage` shows what fills the datastore.",
 	},
 	healthcode.AgentStalled: {
 		Meaning: "kineshim has made no decision for ten seconds, so this server's view of the cluster is out of date.",
@@ -76,8 +77,13 @@ var membersEntries = entries{
 }
 
 func fullDisk(c health.Condition, p observed.FullDisk) health.Condition {
-	return c.Say("The disk of %s is nearly full.", c.Subject).Because(c.Subject + ": " + p.Reason).Do(fmt.Sprintf(
-		"free space on the disk of %s: df and df -i there show whether it is low on bytes or inodes", c.Subject))
+	return lowOnSpace(c, p.Reason, ". For what fills the datastore: sudo shimctl status usage")
+}
+
+// lowOnSpace adds hint to the remedy.
+func lowOnSpace(c health.Condition, reason, hint string) health.Condition {
+	return c.Say("The disk of %s is nearly full.", c.Subject).Because(c.Subject + ": " + reason).Do(fmt.Sprintf(
+		"free space on the disk of %s: df and df -i there show whether it is low on bytes or inodes%s", c.Subject, hint))
 }
 
 func unwritableDisk(c health.Condition, p observed.UnwritableDisk) health.Condition {
@@ -96,7 +102,7 @@ func witnessDisk(c health.Condition, p observed.WitnessDisk) health.Condition {
 			Do("an SD card that does this is worn out: install a new one, and run shimctl witness replace")
 	}
 	free := fmt.Sprintf("%s and %d inodes are free", bytesize.Format(p.FreeBytes), p.FreeInodes)
-	return fullDisk(c, observed.FullDisk{Reason: free + effect})
+	return lowOnSpace(c, free+effect, "")
 }
 
 func overdueCertificates(c health.Condition, p observed.OverdueCertificates) health.Condition {

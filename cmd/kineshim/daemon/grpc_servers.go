@@ -65,6 +65,7 @@ func (n *node) controlAPI() *controlapi.API {
 		Settings: n.settings, File: n.config.File, Workloads: n.workloads, Backup: n.backup, Shutdown: n.shutdown,
 		SoleMember: soleMember(n.cfg, n.raft, n.group), Enroller: n.enroller, Complete: n.observed.Complete, Log: n.log,
 		HostFiles: n.hostFiles, Parts: n.parts,
+		Usage:      controlapi.Usage{DSN: n.pg.KineDSN(n.cfg.Postgres.SocketDir), PaceWAL: n.pg.PaceWAL},
 		HostReport: n.hostReport, Databases: databases.Router{Own: n.databaseAPI, Peer: pb.NewDatabasesClient(n.peer)},
 	}
 }

@@ -72,6 +72,8 @@ down, something needs attention, or a check has no result.`,
 	cmd.Flags().VarP(&f.format, "output", "o", "output format")
 	cmd.Flags().DurationVarP(&watch, "watch", "w", 0, "update the output every second, or at the given interval")
 	cmd.Flags().Lookup("watch").NoOptDefVal = defaultWatch
+	cmd.AddCommand(newUsage(a))
+	cmd.Annotations = map[string]string{command.ExplainsArguments: "true"}
 	return cmd
 }
 

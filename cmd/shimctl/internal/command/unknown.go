@@ -11,6 +11,9 @@ import (
 	"kineshim/cmd/shimctl/internal/hint"
 )
 
+// ExplainsArguments annotates a command whose own error is more helpful than a list of its subcommands.
+const ExplainsArguments = "explains arguments"
+
 // usageError returns what to report for cobra's err about cmd. An unknown subcommand takes precedence,
 // because cobra would complain about its flags first.
 func usageError(cmd *cobra.Command, args []string, err error) error {
@@ -18,7 +21,7 @@ func usageError(cmd *cobra.Command, args []string, err error) error {
 	switch {
 	case len(words) == 0:
 		return err
-	case cmd.HasSubCommands():
+	case cmd.HasSubCommands() && cmd.Annotations[ExplainsArguments] == "":
 		return hint.UnknownCommand(cmd, words)
 	case words[0] == "help":
 		return fmt.Errorf("%w\nFor help: %s --help", err, cmd.CommandPath())
