@@ -7,3 +7,8 @@ import _ "embed"
 //
 //go:embed prometheus/alerts.yaml
 var Alerts []byte
+
+// Dashboard is for Grafana, as JSON.
+//
+//go:embed prometheus/dashboard.json
+var Dashboard []byte

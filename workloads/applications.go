@@ -28,6 +28,8 @@ type survey struct {
 	forecast []*pb.ServerForecast
 	// pinned is by server.
 	pinned map[string][]rules.PinnedWorkload
+	// claims has UIDs by namespace/name.
+	claims map[string]string
 }
 
 // hasUsersApplications leaves out the add-ons that k3s deploys at its first start.
@@ -39,7 +41,7 @@ func (s survey) hasUsersApplications() bool {
 
 func (m *Manager) surveyOf(c *rules.Cluster, silent string) survey {
 	s := survey{at: time.Now(), applications: c.Applications(silent), outcomes: map[string][]rules.Outcome{},
-		pinned: map[string][]rules.PinnedWorkload{}}
+		pinned: map[string][]rules.PinnedWorkload{}, claims: claimsToBackUp(c)}
 	for _, n := range c.Nodes {
 		machine := rules.Machine(&n) // a replaced machine's Node may have the same name
 		s.outcomes[machine] = append(s.outcomes[machine], c.Forecast(n.Name)...)

@@ -6,6 +6,7 @@ import (
 
 	"kineshim/failover/decide"
 	"kineshim/failover/report"
+	"kineshim/internal/config"
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
 	"kineshim/internal/pki"
@@ -91,6 +92,7 @@ func (n *Node) Sample() nodemetrics.Sample {
 	v, route, r := n.Agent.Metrics(), n.Agent.Route(), n.Voter.Status()
 	rec, applied := n.Voter.Record()
 	received, sent := n.Endpoint.ClientTraffic()
+	backup := n.backupStatus()
 	s := nodemetrics.Sample{
 		Node: n.Config.Name, Version: version.Version, GateOpen: n.Agent.Gate.Closed() == "", Decided: n.sinceDecided(v),
 		Epoch: rec.Epoch, Primary: rec.Primary, Paired: rec.Paired(), Paused: rec.Paused,
@@ -101,8 +103,11 @@ func (n *Node) Sample() nodemetrics.Sample {
 			BytesReceived: received, BytesSent: sent},
 		Store: n.storeSample(), Connections: n.Limits.Sample(),
 		AlarmChannels: optional.Get(n.Parts.Alarms, n.Alarms.Service.Channels),
-		Backup:        backupSample(n.backupStatus()), Report: n.Report(),
+		Backup:        backupSample(backup), Report: n.Report(),
+		ClaimBackups:    optional.Get(n.Parts.Workloads, n.Workloads.ClaimBackups),
+		DatabaseBackups: databaseBackups(n.Current().Applications.Databases, backup),
 	}
+	s.Applications = n.applications().Under(s.Report).Rows
 	open, refused := n.RaftPort.Greeting()
 	s.Connections["raft"] = nodemetrics.Connections{Open: open, Refused: refused}
 	s.EndpointReady = s.GateOpen || route.Target != ""
@@ -183,6 +188,21 @@ func backupSample(b *pb.BackupStatus) *nodemetrics.Backup {
 		Verified: backupTime(b.Verified), Snapshot: backupTime(b.Snapshot), Databases: backupTime(b.Databases),
 		Problems: len(b.Problems),
 	}
+}
+
+// databaseBackups returns nothing while the backup's contents are unknown.
+func databaseBackups(configured []config.Application, b *pb.BackupStatus) map[string]time.Time {
+	times := map[string]time.Time{}
+	if b == nil {
+		for _, d := range configured {
+			times[d.Name] = time.Time{}
+		}
+	} else if !b.Unlisted {
+		for _, d := range b.Dumps {
+			times[d.Name] = backupTime(d.CurrentAt)
+		}
+	}
+	return times
 }
 
 // backupTime parses a time of the backup's status. "", which means never, is the zero time.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"kineshim/internal/config"
 	pb "kineshim/proto"
 	"kineshim/status/monitor/nodemetrics"
 )
@@ -17,5 +18,22 @@ func TestBackupSample_ParsesTimes(t *testing.T) {
 		Snapshot: time.Date(2026, 1, 2, 2, 0, 5, 0, time.UTC)}
 	if diff := cmp.Diff(want, backupSample(b)); diff != "" {
 		t.Errorf("metrics: %s", diff)
+	}
+}
+
+func TestDatabaseBackups_TellsNoneFromUnknown(t *testing.T) {
+	configured := []config.Application{{Name: "shop"}, {Name: "wiki"}}
+	dumps := []*pb.DatabaseBackup{{Name: "shop", CurrentAt: "1970-01-01T00:01:00Z"}, {Name: "wiki"}}
+	for _, c := range []struct {
+		status *pb.BackupStatus
+		want   map[string]time.Time
+	}{
+		{nil, map[string]time.Time{"shop": {}, "wiki": {}}},
+		{&pb.BackupStatus{Dumps: dumps}, map[string]time.Time{"shop": time.Unix(60, 0), "wiki": {}}},
+		{&pb.BackupStatus{Dumps: dumps, Unlisted: true}, map[string]time.Time{}},
+	} {
+		if diff := cmp.Diff(c.want, databaseBackups(configured, c.status)); diff != "" {
+			t.Errorf("with the status %v: %s", c.status, diff)
+		}
 	}
 }

@@ -14,7 +14,7 @@ import (
 func NewK3s(a *command.App) *cobra.Command {
 	return command.Group("k3s", "configure and use the k3s on this server",
 		newInstallCommand(a), newPrepare(a), newConfigure(a),
-		newKubeconfig(a),
+		newKubeconfig(a), newPrometheus(a),
 		newMigrate(a), newLeave(a), newRepair(a),
 	)
 }

@@ -56,7 +56,8 @@ var (
 const leastRange = 5 * time.Minute
 
 // functions are those of PromQL that the files may use.
-var functions = []string{"max", "min", "sum", "avg", "by", "increase", "rate", "changes", "histogram_quantile", "time"}
+var functions = []string{"max", "min", "sum", "avg", "count", "by", "increase", "rate", "changes",
+	"histogram_quantile", "time"}
 
 // mistakesOf says what is wrong with an expression and with the labels that its texts use.
 func mistakesOf(expr string, texts ...string) (mistakes []string) {
@@ -275,6 +276,8 @@ func TestDashboard_UsesExistingMetrics(t *testing.T) {
 		"kineshim_commit_seconds_bucket", "kineshim_queue_seconds_bucket", "kineshim_watch_lag_seconds_bucket",
 		"kineshim_unknown_outcomes_total", "kineshim_failovers_total",
 		"kineshim_vip_held", "kineshim_certificate_expiry_timestamp_seconds", "raftwitness_votes",
+		"kineshim_application_up", "kineshim_application_info", "kineshim_claim_backup_timestamp_seconds",
+		"kineshim_database_backup_timestamp_seconds", "kineshim_metrics_left_out",
 	} {
 		if !shown[name] {
 			t.Errorf("%s is not shown", name)

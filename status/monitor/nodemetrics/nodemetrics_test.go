@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/appstatus"
 	"kineshim/internal/health/healthcode"
 	"kineshim/status/monitor"
 )
@@ -44,6 +45,8 @@ func full() Sample {
 		Connections:   map[string]Connections{"client": {Open: 3, Refused: 1}},
 		AlarmChannels: []monitor.AlarmChannel{{Name: "mail.0", LastFailure: time.Unix(1500, 0), Failures: 2}},
 		Backup:        &Backup{Verified: time.Unix(1, 0), Snapshot: time.Unix(2, 0), Databases: time.Unix(3, 0)},
+		Applications:  []appstatus.Application{{Name: "shop/web", Kind: "Deployment", State: appstatus.AppDown}},
+		ClaimBackups:  map[string]time.Time{"shop/data": {}}, DatabaseBackups: map[string]time.Time{"shop": time.Unix(3, 0)},
 	}
 }
 
@@ -240,6 +243,8 @@ func TestMetrics_FollowPrometheusConventions(t *testing.T) {
 			t.Errorf("%s is no counter", m.Name)
 		case strings.Contains(m.Name, "_ms") || strings.Contains(m.Name, "_milli") || strings.HasSuffix(m.Name, "_mb"):
 			t.Errorf("%s: not a base unit", m.Name)
+		case slices.Contains(m.Labels, "namespace"):
+			t.Errorf("%s has the label namespace, which Prometheus Operator gives to targets", m.Name)
 		case m.Help == "" || strings.HasSuffix(m.Help, "."):
 			t.Errorf("%s: the help is %q", m.Name, m.Help)
 		}

@@ -112,6 +112,11 @@ func (c *collector) Collect(to chan<- prometheus.Metric) {
 		if m.Type == monitor.Counter {
 			t = prometheus.CounterValue
 		}
-		m.read(&s, func(v float64, labels ...string) { to <- prometheus.MustNewConstMetric(c.descs[i], t, v, labels...) })
+		m.read(&s, func(v float64, labels ...string) {
+			for j := range labels { // some are users' text, and invalid UTF-8 would panic
+				labels[j] = strings.ToValidUTF8(labels[j], "\uFFFD")
+			}
+			to <- prometheus.MustNewConstMetric(c.descs[i], t, v, labels...)
+		})
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"kineshim/internal/health"
+	"kineshim/internal/health/appstatus"
 	"kineshim/status/monitor"
 )
 
@@ -56,6 +57,10 @@ type Sample struct {
 	AlarmChannels []monitor.AlarmChannel
 	// Backup is nil if none is configured.
 	Backup *Backup
+
+	Applications []appstatus.Application
+	// ClaimBackups and DatabaseBackups have the known times of the last backups, by name. A zero time means never.
+	ClaimBackups, DatabaseBackups map[string]time.Time
 }
 
 // Backup is the state of the cluster's backup. A zero time means never.

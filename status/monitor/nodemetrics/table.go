@@ -1,6 +1,7 @@
 package nodemetrics
 
 import (
+	"slices"
 	"time"
 
 	"kineshim/status/monitor"
@@ -318,7 +319,7 @@ var table = append([]sampled{
 		"as etcd's: bytes of messages from clients", "", func(s *Sample, e emit) { e(float64(s.Requests.BytesReceived)) }),
 	partly("etcd_network_client_grpc_sent_bytes_total", monitor.Counter, "as etcd's: bytes of messages to clients", "",
 		func(s *Sample, e emit) { e(float64(s.Requests.BytesSent)) }),
-}, append(alarmMetrics(), backupMetrics...)...)
+}, slices.Concat(alarmMetrics(), backupMetrics, applicationMetrics)...)
 
 func alarmMetrics() (all []sampled) {
 	for _, m := range monitor.AlarmMetrics("kineshim") {

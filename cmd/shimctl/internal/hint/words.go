@@ -32,6 +32,8 @@ var guesses = map[string][]guess{
 		to("health healthcheck check check-config diagnose troubleshoot debug", "status", "doctor"),
 		to("info state overview cluster cluster-info members member nodes servers ls list show top endpoint", "status"),
 		to("watch monitor", "status"),
+		to("du df size space keys datastore", "status usage"),
+		to("metrics grafana monitoring", "k3s prometheus"),
 		to("get describe apply delete exec kubectl", kubectl, "status"),
 		to("pods apps applications", "workloads"),
 		to("log logs journal", journal, "history"),
