@@ -91,7 +91,7 @@ func (m *Manager) conditions(s *pb.BackupStatus, behind, unverified any, now tim
 		check(healthcode.BackupUnverified, unverified, err == nil, verified),
 		check(healthcode.BackupBehind, behind, uploads, uploaded),
 		check(healthcode.BackupConfigFailing, m.overdue(h.config, now), h.config.succeeded(), time.Time{}),
-		check(healthcode.BackupDumpFailing, m.overdue(h.dump, now), h.dump.succeeded(), time.Time{}),
+		check(healthcode.BackupDumpFailing, m.overdue(h.dumpFailure(now), now), h.dump.succeeded(), time.Time{}),
 		check(healthcode.BackupDumpUnusable, unusable, loaded, time.Time{}),
 		check(healthcode.BackupOneServer, m.overdue(access, now), able, time.Time{}),
 		m.job.divergence(),

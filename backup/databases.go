@@ -13,13 +13,10 @@ import (
 
 	"kineshim/backup/catalog"
 	"kineshim/internal/bytesize"
-	"kineshim/internal/config"
 	pb "kineshim/proto"
 )
 
 const (
-	// dumpShare keeps the default schedule from spending more than a twentieth of the time on a dump.
-	dumpShare = 20
 	// maxDumpAge applies to a database without changes, whose dump could otherwise outlive its object
 	// lock, or a change that the statistics have missed.
 	maxDumpAge = 24 * time.Hour
@@ -80,7 +77,7 @@ func (s *session) eachDatabase(f func(name string, d databaseState) error) error
 // dumpOnSchedule dumps the databases whose turn it is. A dump that yields is repeated later.
 func (s *session) dumpOnSchedule(ctx context.Context) error {
 	return s.eachDue(func(name string, d databaseState) error {
-		if time.Since(d.yieldedAt) < min(yieldPause, s.settings.DatabasesEvery) {
+		if time.Since(d.yieldedAt) < min(yieldPause, s.dumpInterval(name, d)) {
 			return nil
 		}
 
@@ -109,11 +106,7 @@ func (s *session) dumpIfDue(ctx context.Context, p progress) error {
 // be dumped even without changes.
 func (s *session) eachDue(dump func(name string, d databaseState) error) error {
 	return s.eachDatabase(func(name string, d databaseState) error {
-		every := s.settings.DatabasesEvery
-		if every == config.DefaultDatabasesEvery {
-			every = max(every, dumpShare*d.took)
-		}
-		if time.Since(d.currentAt) < every {
+		if time.Since(d.currentAt) < s.dumpInterval(name, d) {
 			return nil
 		}
 		if time.Since(d.dump.Time) >= maxDumpAge {
@@ -162,6 +155,7 @@ func (s *session) dumpDatabase(
 	})
 	s.m.Log.Info("backed up a database", "database", name, "bytes", e.Size)
 	p.done(fmt.Sprintf("Stored a dump of the database %s (%s).", name, bytesize.Format(e.Size)))
+	s.thinDumps(ctx, name)
 	return nil
 }
 

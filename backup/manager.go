@@ -148,6 +148,7 @@ func (m *Manager) Run(ctx context.Context) {
 		}
 		if j != nil {
 			m.record(ctx, j, upload)
+			m.checkLateDumps(j, time.Now())
 		}
 		if !timers.Sleep(ctx, timers.Align(tick(m.Settings().Backup))) {
 			break

@@ -47,6 +47,8 @@ type outcomes struct {
 	read, upload, config, verify, dump, load, maintain failure
 	// alone is the failure of uploads while the other node is able.
 	alone failure
+	// late is the outcome of checkLateDumps.
+	late failure
 	// probe is the outcome of proveAccess.
 	probe failure
 	// damage is what the last verification found, and incomplete the problem from Config.Describe.

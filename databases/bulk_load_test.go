@@ -30,7 +30,6 @@ func TestCreate_AllowsAndRevokesBulkLoads(t *testing.T) {
 	if err := postgres.CheckBulkLoad(f.pg.Major()); err != nil {
 		t.Skip(err)
 	}
-	f.Data.ReportLoad = func() func() { return func() {} }
 	f.Data.CheckSpace = func() error { return nil }
 	f.Data.Disconnect = func([]int) {}
 	passwords := map[string]string{

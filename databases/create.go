@@ -39,6 +39,9 @@ func (p *Primary) create(
 	if err != nil {
 		return nil, err
 	}
+	if before.GetCopyOf() != "" {
+		return nil, errCopy(r.Name, before.CopyOf)
+	}
 	if own := p.File().Applications.Listen; r.Listen != "" && len(own) > 0 && !slices.Contains(own, r.Listen) {
 		return nil, errors.New("--listen would have no effect: change applications.listen in the servers' files instead")
 	}
@@ -147,6 +150,9 @@ func (s *section) setEntry(r *pb.CreateDatabaseRequest, user, verifier string) e
 	entry.Extensions = withExtensions(entry.Extensions, r.Extensions)
 	if r.AllowBulkLoad != nil {
 		entry.AllowBulkLoad = r.GetAllowBulkLoad()
+	}
+	if r.DumpEveryNs != nil {
+		entry.DumpEvery = time.Duration(r.GetDumpEveryNs())
 	}
 	if r.NewPassword {
 		s.newPassword = rand.Text()

@@ -70,6 +70,7 @@ func newFixture(t *testing.T) *fixture {
 			Postgres:     f.pg.Server,
 			IsPrimary:    func() bool { return !f.standby },
 			Upgrading:    func() bool { return f.upgrading },
+			ReportLoad:   func() func() { return func() {} },
 			Applications: func() []config.Application { return f.current.Applications.Databases },
 		},
 		Settings: &settings.Server{

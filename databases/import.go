@@ -14,8 +14,12 @@ func (p *Primary) Import(in pb.Databases_ImportServer) error {
 	if err != nil {
 		return err
 	}
-	if _, err := p.entry(p.Current(), r.Name); err != nil {
+	entry, err := p.entry(p.Current(), r.Name)
+	if err != nil {
 		return err
+	}
+	if entry.Name != r.Name {
+		return errCopy(r.Name, entry.Name)
 	}
 	if p.Server() == nil {
 		return fmt.Errorf("%w: see shimctl status", errPortClosed)

@@ -24,7 +24,7 @@ func (p *Primary) Login(_ context.Context, r *pb.DatabaseRequest) (*pb.DatabaseL
 		return nil, fmt.Errorf("read the password: %w", err)
 	}
 	login := &pb.DatabaseLogin{
-		Name: entry.Name, User: entry.User, AllowBulkLoad: entry.AllowBulkLoad,
+		Name: r.Name, User: entry.User, AllowBulkLoad: entry.AllowBulkLoad, DumpEveryNs: int64(entry.DumpEvery),
 		Tls: cfg.Applications.TLS().Enabled(), AutomaticTls: cfg.Applications.AutomaticTLS(),
 	}
 	if !postgres.IsVerifier(password) {
@@ -33,11 +33,12 @@ func (p *Primary) Login(_ context.Context, r *pb.DatabaseRequest) (*pb.DatabaseL
 	return login, setAddress(login, cfg)
 }
 
+// entry returns a database's entry, or for a copy, its original's.
 func (p *Primary) entry(cfg config.Node, name string) (config.Application, error) {
 	if !p.Data.IsPrimary() {
 		return config.Application{}, errNoPrimary
 	}
-	i := slices.IndexFunc(cfg.Applications.Databases, named(name))
+	i := slices.IndexFunc(cfg.Applications.Databases, namedOrCopiedAs(name))
 	if i < 0 {
 		return config.Application{}, fmt.Errorf("database %q is not configured: add it with shimctl database create", name)
 	}

@@ -61,6 +61,7 @@ func (p *Primary) List(ctx context.Context, _ *pb.ListDatabasesRequest) (*pb.Lis
 		}
 		d.Configured = true
 		d.ConnectionLimit = int32(entry.Connections)
+		listCopies(r, entry)
 	}
 	slices.SortFunc(r.Databases, func(a, b *pb.DatabaseInfo) int { return cmp.Compare(a.Name, b.Name) })
 	return r, nil
@@ -85,9 +86,13 @@ func (p *Primary) Drop(ctx context.Context, r *pb.DatabaseRequest) (*pb.Database
 	case p.Data.Upgrading():
 		return nil, errors.New("nothing was changed: finish or cancel the PostgreSQL upgrade first")
 	}
+	if err := refuseWithCopies(p.Data.Applications(), r.Name); err != nil {
+		return nil, err
+	}
 	p.Log.Warn("dropping a database", "database", r.Name, "operator", r.Operator)
 	notes, members, err := p.edit(ctx, func(s *section) error {
 		s.Databases = slices.DeleteFunc(s.Databases, named(r.Name))
+		s.removeCopy(r.Name)
 		return nil
 	})
 	if err != nil {
@@ -96,7 +101,7 @@ func (p *Primary) Drop(ctx context.Context, r *pb.DatabaseRequest) (*pb.Database
 	notes = append(notes, members...)
 
 	remaining := p.Data.Applications()
-	if slices.ContainsFunc(remaining, named(r.Name)) {
+	if slices.ContainsFunc(remaining, namedOrCopiedAs(r.Name)) {
 		return nil, errors.New("the data is kept, because the removal of the entry isn't in effect: see shimctl status")
 	}
 	err = p.Data.Postgres.DropApplication(ctx, d.Name, d.User, slices.ContainsFunc(remaining, ownedBy(d.User)))

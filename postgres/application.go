@@ -23,6 +23,8 @@ type Application struct {
 	ExtensionSchemas map[string]string
 	// AllowBulkLoad lets the role set session_replication_role, in all its databases.
 	AllowBulkLoad bool
+	// Copies are further databases to which the role may connect. They must pass ValidateApplicationName.
+	Copies []string
 }
 
 // firstWithParameterGrants is the first major version that has GRANT SET ON PARAMETER.
@@ -118,6 +120,9 @@ func ValidateApplications(all []Application) error {
 	for _, a := range all {
 		errs = append(errs, ValidateApplicationName(a.Database), ValidateApplicationName(a.User), a.Locale.Validate(),
 			ValidateExtensions(a.Extensions))
+		for _, name := range a.Copies {
+			errs = append(errs, ValidateApplicationName(name))
+		}
 		if a.Connections < 1 {
 			errs = append(errs, fmt.Errorf("application %s: connections is %d; the minimum is 1", a.Database, a.Connections))
 		}

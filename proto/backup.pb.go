@@ -452,6 +452,7 @@ type RestoreDatabaseRequest struct {
 	Settings      []byte                 `protobuf:"bytes,4,opt,name=settings,proto3" json:"settings,omitempty"`                              // as in DatabaseDescription
 	AllowPartial  bool                   `protobuf:"varint,5,opt,name=allow_partial,json=allowPartial,proto3" json:"allow_partial,omitempty"` // replace a database that has tables even if objects are skipped
 	SchemaOnly    bool                   `protobuf:"varint,6,opt,name=schema_only,json=schemaOnly,proto3" json:"schema_only,omitempty"`       // for TryDump
+	Copy          string                 `protobuf:"bytes,7,opt,name=copy,proto3" json:"copy,omitempty"`                                      // for RestoreCopy: the new database's name
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -528,10 +529,18 @@ func (x *RestoreDatabaseRequest) GetSchemaOnly() bool {
 	return false
 }
 
+func (x *RestoreDatabaseRequest) GetCopy() string {
+	if x != nil {
+		return x.Copy
+	}
+	return ""
+}
+
 type RestoreDatabaseResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Skipped       []string               `protobuf:"bytes,1,rep,name=skipped,proto3" json:"skipped,omitempty"` // the indexes, constraints and the like that couldn't be created
 	Failure       string                 `protobuf:"bytes,2,opt,name=failure,proto3" json:"failure,omitempty"` // from TryDump: why the dump can't be restored at all
+	Notes         []string               `protobuf:"bytes,3,rep,name=notes,proto3" json:"notes,omitempty"`     // from RestoreCopy
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -578,6 +587,13 @@ func (x *RestoreDatabaseResponse) GetFailure() string {
 		return x.Failure
 	}
 	return ""
+}
+
+func (x *RestoreDatabaseResponse) GetNotes() []string {
+	if x != nil {
+		return x.Notes
+	}
+	return nil
 }
 
 type BackupReportRequest struct {
@@ -827,7 +843,7 @@ const file_backup_proto_rawDesc = "" +
 	"\x06VERIFY\x10\x02\":\n" +
 	"\x0eBackupProgress\x12\x14\n" +
 	"\x05doing\x18\x01 \x01(\tR\x05doing\x12\x12\n" +
-	"\x04done\x18\x02 \x01(\tR\x04done\"\xbe\x01\n" +
+	"\x04done\x18\x02 \x01(\tR\x04done\"\xd2\x01\n" +
 	"\x16RestoreDatabaseRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x12\n" +
@@ -835,10 +851,12 @@ const file_backup_proto_rawDesc = "" +
 	"\bsettings\x18\x04 \x01(\fR\bsettings\x12#\n" +
 	"\rallow_partial\x18\x05 \x01(\bR\fallowPartial\x12\x1f\n" +
 	"\vschema_only\x18\x06 \x01(\bR\n" +
-	"schemaOnly\"M\n" +
+	"schemaOnly\x12\x12\n" +
+	"\x04copy\x18\a \x01(\tR\x04copy\"c\n" +
 	"\x17RestoreDatabaseResponse\x12\x18\n" +
 	"\askipped\x18\x01 \x03(\tR\askipped\x12\x18\n" +
-	"\afailure\x18\x02 \x01(\tR\afailure\"\x15\n" +
+	"\afailure\x18\x02 \x01(\tR\afailure\x12\x14\n" +
+	"\x05notes\x18\x03 \x03(\tR\x05notes\"\x15\n" +
 	"\x13BackupReportRequest\"\xfa\x01\n" +
 	"\fBackupReport\x121\n" +
 	"\x06status\x18\x01 \x01(\v2\x19.kineshim.v1.BackupStatusR\x06status\x12\x1a\n" +

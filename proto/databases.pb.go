@@ -139,7 +139,8 @@ type CreateDatabaseRequest struct {
 	Listen          string                 `protobuf:"bytes,7,opt,name=listen,proto3" json:"listen,omitempty"`
 	NewPassword     bool                   `protobuf:"varint,8,opt,name=new_password,json=newPassword,proto3" json:"new_password,omitempty"`
 	AllowBulkLoad   *bool                  `protobuf:"varint,9,opt,name=allow_bulk_load,json=allowBulkLoad,proto3,oneof" json:"allow_bulk_load,omitempty"`
-	Namespace       *string                `protobuf:"bytes,10,opt,name=namespace,proto3,oneof" json:"namespace,omitempty"` // the owner; "": none
+	Namespace       *string                `protobuf:"bytes,10,opt,name=namespace,proto3,oneof" json:"namespace,omitempty"`                           // the owner; "": none
+	DumpEveryNs     *int64                 `protobuf:"varint,11,opt,name=dump_every_ns,json=dumpEveryNs,proto3,oneof" json:"dump_every_ns,omitempty"` // 0: as backup.databases_every
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -244,6 +245,13 @@ func (x *CreateDatabaseRequest) GetNamespace() string {
 	return ""
 }
 
+func (x *CreateDatabaseRequest) GetDumpEveryNs() int64 {
+	if x != nil && x.DumpEveryNs != nil {
+		return *x.DumpEveryNs
+	}
+	return 0
+}
+
 type DatabaseLogin struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -255,6 +263,7 @@ type DatabaseLogin struct {
 	Notes         []string               `protobuf:"bytes,7,rep,name=notes,proto3" json:"notes,omitempty"`
 	AllowBulkLoad bool                   `protobuf:"varint,8,opt,name=allow_bulk_load,json=allowBulkLoad,proto3" json:"allow_bulk_load,omitempty"` // of this database's entry
 	AutomaticTls  bool                   `protobuf:"varint,9,opt,name=automatic_tls,json=automaticTls,proto3" json:"automatic_tls,omitempty"`      // the server has a self-signed one
+	DumpEveryNs   int64                  `protobuf:"varint,10,opt,name=dump_every_ns,json=dumpEveryNs,proto3" json:"dump_every_ns,omitempty"`      // of this database's entry
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -350,6 +359,13 @@ func (x *DatabaseLogin) GetAutomaticTls() bool {
 		return x.AutomaticTls
 	}
 	return false
+}
+
+func (x *DatabaseLogin) GetDumpEveryNs() int64 {
+	if x != nil {
+		return x.DumpEveryNs
+	}
+	return 0
 }
 
 type ListDatabasesRequest struct {
@@ -451,6 +467,7 @@ type DatabaseInfo struct {
 	Connections     int32                  `protobuf:"varint,6,opt,name=connections,proto3" json:"connections,omitempty"`
 	ConnectionLimit int32                  `protobuf:"varint,7,opt,name=connection_limit,json=connectionLimit,proto3" json:"connection_limit,omitempty"`
 	LastBackup      string                 `protobuf:"bytes,8,opt,name=last_backup,json=lastBackup,proto3" json:"last_backup,omitempty"` // DatabaseBackup.current_at, which shimctl fills in
+	CopyOf          string                 `protobuf:"bytes,9,opt,name=copy_of,json=copyOf,proto3" json:"copy_of,omitempty"`             // the database whose entry lists this one as a copy
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -544,6 +561,13 @@ func (x *DatabaseInfo) GetConnectionLimit() int32 {
 func (x *DatabaseInfo) GetLastBackup() string {
 	if x != nil {
 		return x.LastBackup
+	}
+	return ""
+}
+
+func (x *DatabaseInfo) GetCopyOf() string {
+	if x != nil {
+		return x.CopyOf
 	}
 	return ""
 }
@@ -1030,13 +1054,13 @@ var File_databases_proto protoreflect.FileDescriptor
 
 const file_databases_proto_rawDesc = "" +
 	"\n" +
-	"\x0fdatabases.proto\x12\vkineshim.v1\"n\n" +
+	"\x0fdatabases.proto\x12\vkineshim.v1\x1a\fbackup.proto\"n\n" +
 	"\x0fDatabaseRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12+\n" +
 	"\x11checked_namespace\x18\x03 \x01(\tR\x10checkedNamespace\"%\n" +
 	"\rDatabaseNotes\x12\x14\n" +
-	"\x05notes\x18\x01 \x03(\tR\x05notes\"\xf2\x02\n" +
+	"\x05notes\x18\x01 \x03(\tR\x05notes\"\xad\x03\n" +
 	"\x15CreateDatabaseRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x16\n" +
@@ -1050,10 +1074,12 @@ const file_databases_proto_rawDesc = "" +
 	"\fnew_password\x18\b \x01(\bR\vnewPassword\x12+\n" +
 	"\x0fallow_bulk_load\x18\t \x01(\bH\x00R\rallowBulkLoad\x88\x01\x01\x12!\n" +
 	"\tnamespace\x18\n" +
-	" \x01(\tH\x01R\tnamespace\x88\x01\x01B\x12\n" +
+	" \x01(\tH\x01R\tnamespace\x88\x01\x01\x12'\n" +
+	"\rdump_every_ns\x18\v \x01(\x03H\x02R\vdumpEveryNs\x88\x01\x01B\x12\n" +
 	"\x10_allow_bulk_loadB\f\n" +
 	"\n" +
-	"_namespace\"\xf0\x01\n" +
+	"_namespaceB\x10\n" +
+	"\x0e_dump_every_ns\"\x94\x02\n" +
 	"\rDatabaseLogin\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x1a\n" +
@@ -1063,11 +1089,13 @@ const file_databases_proto_rawDesc = "" +
 	"\x03tls\x18\x06 \x01(\bR\x03tls\x12\x14\n" +
 	"\x05notes\x18\a \x03(\tR\x05notes\x12&\n" +
 	"\x0fallow_bulk_load\x18\b \x01(\bR\rallowBulkLoad\x12#\n" +
-	"\rautomatic_tls\x18\t \x01(\bR\fautomaticTls\"\x16\n" +
+	"\rautomatic_tls\x18\t \x01(\bR\fautomaticTls\x12\"\n" +
+	"\rdump_every_ns\x18\n" +
+	" \x01(\x03R\vdumpEveryNs\"\x16\n" +
 	"\x14ListDatabasesRequest\"\x8b\x01\n" +
 	"\x15ListDatabasesResponse\x127\n" +
 	"\tdatabases\x18\x01 \x03(\v2\x19.kineshim.v1.DatabaseInfoR\tdatabases\x129\n" +
-	"\brequests\x18\x02 \x03(\v2\x1d.kineshim.v1.DeclaredDatabaseR\brequests\"\x99\x02\n" +
+	"\brequests\x18\x02 \x03(\v2\x1d.kineshim.v1.DeclaredDatabaseR\brequests\"\xb2\x02\n" +
 	"\fDatabaseInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x1c\n" +
@@ -1081,7 +1109,8 @@ const file_databases_proto_rawDesc = "" +
 	"\vconnections\x18\x06 \x01(\x05R\vconnections\x12)\n" +
 	"\x10connection_limit\x18\a \x01(\x05R\x0fconnectionLimit\x12\x1f\n" +
 	"\vlast_backup\x18\b \x01(\tR\n" +
-	"lastBackup\"\x8d\x01\n" +
+	"lastBackup\x12\x17\n" +
+	"\acopy_of\x18\t \x01(\tR\x06copyOf\"\x8d\x01\n" +
 	"\x15ImportDatabaseRequest\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
@@ -1127,12 +1156,13 @@ const file_databases_proto_rawDesc = "" +
 	"\x06secret\x18\x02 \x01(\tR\x06secret\x12\x1a\n" +
 	"\bdatabase\x18\x03 \x01(\tR\bdatabase\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x18\n" +
-	"\amessage\x18\x05 \x01(\tR\amessage2\xf2\x04\n" +
+	"\amessage\x18\x05 \x01(\tR\amessage2\xce\x05\n" +
 	"\tDatabases\x12H\n" +
 	"\x06Create\x12\".kineshim.v1.CreateDatabaseRequest\x1a\x1a.kineshim.v1.DatabaseLogin\x12A\n" +
 	"\x05Login\x12\x1c.kineshim.v1.DatabaseRequest\x1a\x1a.kineshim.v1.DatabaseLogin\x12M\n" +
 	"\x04List\x12!.kineshim.v1.ListDatabasesRequest\x1a\".kineshim.v1.ListDatabasesResponse\x12J\n" +
-	"\x06Import\x12\".kineshim.v1.ImportDatabaseRequest\x1a\x1a.kineshim.v1.DatabaseNotes(\x01\x12@\n" +
+	"\x06Import\x12\".kineshim.v1.ImportDatabaseRequest\x1a\x1a.kineshim.v1.DatabaseNotes(\x01\x12Z\n" +
+	"\vRestoreCopy\x12#.kineshim.v1.RestoreDatabaseRequest\x1a$.kineshim.v1.RestoreDatabaseResponse(\x01\x12@\n" +
 	"\x04Drop\x12\x1c.kineshim.v1.DatabaseRequest\x1a\x1a.kineshim.v1.DatabaseNotes\x12U\n" +
 	"\n" +
 	"Permission\x12&.kineshim.v1.DatabasePermissionRequest\x1a\x1f.kineshim.v1.DatabasePermission\x12N\n" +
@@ -1167,6 +1197,8 @@ var file_databases_proto_goTypes = []any{
 	(*DeclareDatabaseRequest)(nil),    // 11: kineshim.v1.DeclareDatabaseRequest
 	(*DeclareDatabaseResponse)(nil),   // 12: kineshim.v1.DeclareDatabaseResponse
 	(*DeclaredDatabase)(nil),          // 13: kineshim.v1.DeclaredDatabase
+	(*RestoreDatabaseRequest)(nil),    // 14: kineshim.v1.RestoreDatabaseRequest
+	(*RestoreDatabaseResponse)(nil),   // 15: kineshim.v1.RestoreDatabaseResponse
 }
 var file_databases_proto_depIdxs = []int32{
 	6,  // 0: kineshim.v1.ListDatabasesResponse.databases:type_name -> kineshim.v1.DatabaseInfo
@@ -1176,20 +1208,22 @@ var file_databases_proto_depIdxs = []int32{
 	0,  // 4: kineshim.v1.Databases.Login:input_type -> kineshim.v1.DatabaseRequest
 	4,  // 5: kineshim.v1.Databases.List:input_type -> kineshim.v1.ListDatabasesRequest
 	7,  // 6: kineshim.v1.Databases.Import:input_type -> kineshim.v1.ImportDatabaseRequest
-	0,  // 7: kineshim.v1.Databases.Drop:input_type -> kineshim.v1.DatabaseRequest
-	8,  // 8: kineshim.v1.Databases.Permission:input_type -> kineshim.v1.DatabasePermissionRequest
-	10, // 9: kineshim.v1.Databases.Permit:input_type -> kineshim.v1.PermitDatabasesRequest
-	11, // 10: kineshim.v1.Databases.Declare:input_type -> kineshim.v1.DeclareDatabaseRequest
-	3,  // 11: kineshim.v1.Databases.Create:output_type -> kineshim.v1.DatabaseLogin
-	3,  // 12: kineshim.v1.Databases.Login:output_type -> kineshim.v1.DatabaseLogin
-	5,  // 13: kineshim.v1.Databases.List:output_type -> kineshim.v1.ListDatabasesResponse
-	1,  // 14: kineshim.v1.Databases.Import:output_type -> kineshim.v1.DatabaseNotes
-	1,  // 15: kineshim.v1.Databases.Drop:output_type -> kineshim.v1.DatabaseNotes
-	9,  // 16: kineshim.v1.Databases.Permission:output_type -> kineshim.v1.DatabasePermission
-	9,  // 17: kineshim.v1.Databases.Permit:output_type -> kineshim.v1.DatabasePermission
-	12, // 18: kineshim.v1.Databases.Declare:output_type -> kineshim.v1.DeclareDatabaseResponse
-	11, // [11:19] is the sub-list for method output_type
-	3,  // [3:11] is the sub-list for method input_type
+	14, // 7: kineshim.v1.Databases.RestoreCopy:input_type -> kineshim.v1.RestoreDatabaseRequest
+	0,  // 8: kineshim.v1.Databases.Drop:input_type -> kineshim.v1.DatabaseRequest
+	8,  // 9: kineshim.v1.Databases.Permission:input_type -> kineshim.v1.DatabasePermissionRequest
+	10, // 10: kineshim.v1.Databases.Permit:input_type -> kineshim.v1.PermitDatabasesRequest
+	11, // 11: kineshim.v1.Databases.Declare:input_type -> kineshim.v1.DeclareDatabaseRequest
+	3,  // 12: kineshim.v1.Databases.Create:output_type -> kineshim.v1.DatabaseLogin
+	3,  // 13: kineshim.v1.Databases.Login:output_type -> kineshim.v1.DatabaseLogin
+	5,  // 14: kineshim.v1.Databases.List:output_type -> kineshim.v1.ListDatabasesResponse
+	1,  // 15: kineshim.v1.Databases.Import:output_type -> kineshim.v1.DatabaseNotes
+	15, // 16: kineshim.v1.Databases.RestoreCopy:output_type -> kineshim.v1.RestoreDatabaseResponse
+	1,  // 17: kineshim.v1.Databases.Drop:output_type -> kineshim.v1.DatabaseNotes
+	9,  // 18: kineshim.v1.Databases.Permission:output_type -> kineshim.v1.DatabasePermission
+	9,  // 19: kineshim.v1.Databases.Permit:output_type -> kineshim.v1.DatabasePermission
+	12, // 20: kineshim.v1.Databases.Declare:output_type -> kineshim.v1.DeclareDatabaseResponse
+	12, // [12:21] is the sub-list for method output_type
+	3,  // [3:12] is the sub-list for method input_type
 	3,  // [3:3] is the sub-list for extension type_name
 	3,  // [3:3] is the sub-list for extension extendee
 	0,  // [0:3] is the sub-list for field type_name
@@ -1200,6 +1234,7 @@ func file_databases_proto_init() {
 	if File_databases_proto != nil {
 		return
 	}
+	file_backup_proto_init()
 	file_databases_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -21,14 +21,15 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Databases_Create_FullMethodName     = "/kineshim.v1.Databases/Create"
-	Databases_Login_FullMethodName      = "/kineshim.v1.Databases/Login"
-	Databases_List_FullMethodName       = "/kineshim.v1.Databases/List"
-	Databases_Import_FullMethodName     = "/kineshim.v1.Databases/Import"
-	Databases_Drop_FullMethodName       = "/kineshim.v1.Databases/Drop"
-	Databases_Permission_FullMethodName = "/kineshim.v1.Databases/Permission"
-	Databases_Permit_FullMethodName     = "/kineshim.v1.Databases/Permit"
-	Databases_Declare_FullMethodName    = "/kineshim.v1.Databases/Declare"
+	Databases_Create_FullMethodName      = "/kineshim.v1.Databases/Create"
+	Databases_Login_FullMethodName       = "/kineshim.v1.Databases/Login"
+	Databases_List_FullMethodName        = "/kineshim.v1.Databases/List"
+	Databases_Import_FullMethodName      = "/kineshim.v1.Databases/Import"
+	Databases_RestoreCopy_FullMethodName = "/kineshim.v1.Databases/RestoreCopy"
+	Databases_Drop_FullMethodName        = "/kineshim.v1.Databases/Drop"
+	Databases_Permission_FullMethodName  = "/kineshim.v1.Databases/Permission"
+	Databases_Permit_FullMethodName      = "/kineshim.v1.Databases/Permit"
+	Databases_Declare_FullMethodName     = "/kineshim.v1.Databases/Declare"
 )
 
 // DatabasesClient is the client API for Databases service.
@@ -43,6 +44,9 @@ type DatabasesClient interface {
 	List(ctx context.Context, in *ListDatabasesRequest, opts ...grpc.CallOption) (*ListDatabasesResponse, error)
 	// Import replaces the content of a database with a dump, atomically.
 	Import(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[ImportDatabaseRequest, DatabaseNotes], error)
+	// RestoreCopy loads a dump into a new database beside the one that it is from. It works on the primary only.
+	// It is no option of RestoreDatabase, because an older server would ignore that, and replace the original.
+	RestoreCopy(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[RestoreDatabaseRequest, RestoreDatabaseResponse], error)
 	// Drop removes the entry, and then the data.
 	Drop(ctx context.Context, in *DatabaseRequest, opts ...grpc.CallOption) (*DatabaseNotes, error)
 	// Permission returns what Secrets may ask for. The node answers itself, from memory.
@@ -104,6 +108,19 @@ func (c *databasesClient) Import(ctx context.Context, opts ...grpc.CallOption) (
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Databases_ImportClient = grpc.ClientStreamingClient[ImportDatabaseRequest, DatabaseNotes]
 
+func (c *databasesClient) RestoreCopy(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[RestoreDatabaseRequest, RestoreDatabaseResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Databases_ServiceDesc.Streams[1], Databases_RestoreCopy_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[RestoreDatabaseRequest, RestoreDatabaseResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Databases_RestoreCopyClient = grpc.ClientStreamingClient[RestoreDatabaseRequest, RestoreDatabaseResponse]
+
 func (c *databasesClient) Drop(ctx context.Context, in *DatabaseRequest, opts ...grpc.CallOption) (*DatabaseNotes, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(DatabaseNotes)
@@ -156,6 +173,9 @@ type DatabasesServer interface {
 	List(context.Context, *ListDatabasesRequest) (*ListDatabasesResponse, error)
 	// Import replaces the content of a database with a dump, atomically.
 	Import(grpc.ClientStreamingServer[ImportDatabaseRequest, DatabaseNotes]) error
+	// RestoreCopy loads a dump into a new database beside the one that it is from. It works on the primary only.
+	// It is no option of RestoreDatabase, because an older server would ignore that, and replace the original.
+	RestoreCopy(grpc.ClientStreamingServer[RestoreDatabaseRequest, RestoreDatabaseResponse]) error
 	// Drop removes the entry, and then the data.
 	Drop(context.Context, *DatabaseRequest) (*DatabaseNotes, error)
 	// Permission returns what Secrets may ask for. The node answers itself, from memory.
@@ -185,6 +205,9 @@ func (UnimplementedDatabasesServer) List(context.Context, *ListDatabasesRequest)
 }
 func (UnimplementedDatabasesServer) Import(grpc.ClientStreamingServer[ImportDatabaseRequest, DatabaseNotes]) error {
 	return status.Error(codes.Unimplemented, "method Import not implemented")
+}
+func (UnimplementedDatabasesServer) RestoreCopy(grpc.ClientStreamingServer[RestoreDatabaseRequest, RestoreDatabaseResponse]) error {
+	return status.Error(codes.Unimplemented, "method RestoreCopy not implemented")
 }
 func (UnimplementedDatabasesServer) Drop(context.Context, *DatabaseRequest) (*DatabaseNotes, error) {
 	return nil, status.Error(codes.Unimplemented, "method Drop not implemented")
@@ -279,6 +302,13 @@ func _Databases_Import_Handler(srv interface{}, stream grpc.ServerStream) error 
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Databases_ImportServer = grpc.ClientStreamingServer[ImportDatabaseRequest, DatabaseNotes]
+
+func _Databases_RestoreCopy_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(DatabasesServer).RestoreCopy(&grpc.GenericServerStream[RestoreDatabaseRequest, RestoreDatabaseResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Databases_RestoreCopyServer = grpc.ClientStreamingServer[RestoreDatabaseRequest, RestoreDatabaseResponse]
 
 func _Databases_Drop_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(DatabaseRequest)
@@ -392,6 +422,11 @@ var Databases_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Import",
 			Handler:       _Databases_Import_Handler,
+			ClientStreams: true,
+		},
+		{
+			StreamName:    "RestoreCopy",
+			Handler:       _Databases_RestoreCopy_Handler,
 			ClientStreams: true,
 		},
 	},

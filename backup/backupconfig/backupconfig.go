@@ -52,6 +52,7 @@ type k3sState struct {
 // Describe implements backup.Config.Describe.
 func (c *Collector) Describe(ctx context.Context) (_ archive.Config, problem string, _ error) {
 	cfg := c.Current()
+	cfg.Applications.Databases = config.WithoutCopies(cfg.Applications.Databases) // a recovery has no data for them
 	d := archive.Config{
 		Node: cfg.Name, Software: version.Version, Sections: map[string]string{}, Files: map[string][]byte{},
 	}

@@ -45,9 +45,7 @@ func (c Catalog) Expired(current History, p Policy, now time.Time) Catalog {
 	for _, name := range dated.Databases() {
 		keep.onePerPeriod(dated.Dumps(name), p)
 		keep.add(dated.Dumps(name).Until(since).Latest())
-		for _, worst := range []Outcome{RowsLoad, LoadsPartly, FailsToLoad} {
-			keep.add(all.LastLoaded(name, worst))
-		}
+		keep.lastLoaded(all, name)
 	}
 	for _, e := range all { // changes go by their revisions alone, so that a false date leaves no gap
 		if e.Kind != Changes && e.Kind != Verified && !e.Time.Before(since) {
@@ -176,5 +174,44 @@ func (k kept) onePerPeriod(c Catalog, p Policy) {
 		for _, e := range newest {
 			k.add(e)
 		}
+	}
+}
+
+// recentDumps cover four hours at the shortest interval.
+const recentDumps = 48
+
+// SurplusDumps returns those of a database's dumps in a history that are neither among the recentDumps, nor
+// the last of their hour, followed by their companions. It leaves all that Expired keeps beyond
+// Policy.Hours, and the dumps that were taken with a snapshot, as before a restore or a risky change.
+func (c Catalog) SurplusDumps(h History, database string) Catalog {
+	own := c.In(h).Where(func(e Entry) bool { return e.Database == database })
+	dumps := Catalog(slices.SortedFunc(slices.Values(own.Of(Database)), byRevision))
+	if len(dumps) <= recentDumps {
+		return nil
+	}
+
+	keep := kept{}
+	keep.lastLoaded(c, database)
+	lastOfHour := map[int64]Entry{}
+	for _, e := range dumps.ByTime() {
+		lastOfHour[e.Time.Truncate(time.Hour).Unix()] = e
+	}
+	for _, e := range lastOfHour {
+		keep.add(e)
+	}
+
+	snapshots := c.In(h).Of(Snapshot)
+	surplus := dumps[:len(dumps)-recentDumps].Where(func(dump Entry) bool {
+		hasSnapshot := slices.ContainsFunc(snapshots, func(s Entry) bool { return s.Through == dump.Through })
+		return !keep[dump.Name()] && !hasSnapshot
+	})
+	companions := own.Where(func(e Entry) bool { return slices.ContainsFunc(surplus, e.accompanies) })
+	return append(surplus, companions...)
+}
+
+// lastLoaded keeps a database's last dump with each outcome, or a better one.
+func (k kept) lastLoaded(c Catalog, database string) {
+	for _, worst := range []Outcome{RowsLoad, LoadsPartly, FailsToLoad} {
+		k.add(c.LastLoaded(database, worst))
 	}
 }

@@ -224,3 +224,38 @@ func TestCatalog_SnapshotsOfOneRevisionExpire(t *testing.T) {
 		t.Errorf("%d of 30 expire: %v", len(expired), expired)
 	}
 }
+
+func TestCatalog_SurplusDumpsLeaveWhatAnHourlyScheduleWould(t *testing.T) {
+	for seed := range uint64(8) {
+		r := rand.New(rand.NewPCG(seed, 0))
+		s := months{T: t, history: old, now: start, written: map[Entry]time.Time{}}
+		var dumps, required Catalog
+		for s.now.Sub(start) < 2*day {
+			s.now = s.now.Add(time.Duration(5+r.IntN(10)) * time.Minute)
+			s.revision++
+			dump := s.add(Database, 0)
+			if r.IntN(50) == 0 { // shimctl backup now
+				s.add(Snapshot, 0)
+				required = append(required, dump)
+			}
+			if len(dumps) == 3 {
+				s.c = append(s.c, LoadedEntry(dump, RowsLoad, s.now))
+				required = append(required, dump)
+			}
+			if last := dumps.Newest(); last.Kind != "" && last.Time.UTC().Hour() != dump.Time.UTC().Hour() {
+				required = append(required, last)
+			}
+			dumps = append(dumps, dump)
+
+			surplus := s.c.SurplusDumps(old, "shop")
+			s.c = s.c.Where(func(e Entry) bool { return !slices.Contains(surplus, e) })
+		}
+
+		required = append(required, dumps[len(dumps)-recentDumps:]...)
+		for _, e := range dumps {
+			if is, want := slices.Contains(s.c, e), slices.Contains(required, e); is != want {
+				t.Errorf("seed %d: %s is kept: %t, want %t", seed, e.Name(), is, want)
+			}
+		}
+	}
+}

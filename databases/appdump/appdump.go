@@ -43,8 +43,9 @@ type Databases struct {
 	Applications func() []config.Application
 	// Disconnect closes the applications' connections to these PostgreSQL processes.
 	Disconnect func(pids []int)
-	// CheckSpace returns an error while a disk is too full for applications' writes.
-	CheckSpace func() error
+	// CheckSpace returns an error while a disk is too full for applications' writes, and
+	// CheckSpareSpace already when it nearly is.
+	CheckSpace, CheckSpareSpace func() error
 	// ReportLoad is called when a restore or an import begins.
 	ReportLoad func() (done func())
 }

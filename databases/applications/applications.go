@@ -72,6 +72,8 @@ type Server struct {
 	sortOrder *sortorder.Keeper
 	// wanted is nil unless the relay runs.
 	wanted atomic.Pointer[provision]
+	// accounts has the databases in wanted, and their copies.
+	accounts atomic.Pointer[[]pgproxy.Account]
 
 	mu          sync.Mutex // orders the relay's updates
 	relay       *pgproxy.Relay
@@ -84,7 +86,7 @@ type provision struct {
 	outcome   atomic.Pointer[error]
 }
 
-// Databases returns the current list, which replaces that in Config.
+// Databases returns the current list, which replaces that in Config, without copies.
 func (s *Server) Databases() []config.Application {
 	if p := s.wanted.Load(); p != nil {
 		return p.databases
@@ -94,21 +96,34 @@ func (s *Server) Databases() []config.Application {
 
 // SetDatabases replaces the list. It closes only connections whose database and user are no longer in it.
 func (s *Server) SetDatabases(all []config.Application) {
-	if p := s.wanted.Load(); p != nil && !reflect.DeepEqual(p.databases, all) {
-		s.wanted.Store(&provision{databases: all})
-		s.updateRelay()
+	if s.wanted.Load() != nil {
+		s.setDatabases(all)
 	}
+}
+
+func (s *Server) setDatabases(all []config.Application) {
+	var accounts []pgproxy.Account
+	for _, d := range all {
+		for _, name := range d.Names() {
+			accounts = append(accounts, pgproxy.Account{Database: name, User: d.User})
+		}
+	}
+	s.accounts.Store(&accounts)
+
+	// Provisioning writes to each database, and a copy must leave its original alone.
+	all = config.WithoutCopies(all)
+	if p := s.wanted.Load(); p == nil || !reflect.DeepEqual(p.databases, all) {
+		s.wanted.Store(&provision{databases: all})
+	}
+	s.updateRelay()
 }
 
 func (s *Server) updateRelay() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	cfg := s.relayConfig
-	all := s.Databases()
-	for _, d := range all {
-		cfg.Accounts = append(cfg.Accounts, pgproxy.Account{Database: d.Name, User: d.User})
-	}
-	_, total := postgres.ShareConnections(AllPostgres(all), s.maxConnections())
+	cfg.Accounts = *s.accounts.Load()
+	_, total := postgres.ShareConnections(AllPostgres(s.Databases()), s.maxConnections())
 	cfg.MaxConnections += total
 	s.relay.Update(cfg)
 }
@@ -155,8 +170,7 @@ func (s *Server) Start(g *lifecycle.Group) (stop func() error, err error) {
 	}
 	s.relay = r
 	s.relayConfig = cfg
-	s.wanted.Store(&provision{databases: apps.Databases})
-	s.updateRelay()
+	s.setDatabases(apps.Databases)
 	s.CountConnections(r)
 	s.space = s.newSpaceGuard(r)
 	s.shared = s.newSharedGuard(r)
@@ -313,7 +327,7 @@ func (s applicationsSession) Over() bool                     { return s.g.Over(s
 func Postgres(d config.Application) postgres.Application {
 	return postgres.Application{
 		Database: d.Name, User: d.User, Connections: d.Connections, Extensions: d.Extensions,
-		Locale: postgres.Locale{Collate: d.Locale, Ctype: d.Locale}, AllowBulkLoad: d.AllowBulkLoad,
+		Locale: postgres.Locale{Collate: d.Locale, Ctype: d.Locale}, AllowBulkLoad: d.AllowBulkLoad, Copies: d.Copies,
 	}
 }
 

@@ -116,3 +116,17 @@ func (s *Server) CheckSpace() error {
 	}
 	return nil
 }
+
+// CheckSpareSpace is CheckSpace with a margin, for work that must fail before it stops applications'
+// writes. s may be nil.
+func (s *Server) CheckSpareSpace() error {
+	if s == nil || s.space == nil {
+		return nil
+	}
+	for name, d := range s.space.disks() {
+		if d.StopsApplications(true) != "" {
+			return fmt.Errorf("disk space is low on %s, and the applications need the rest", name)
+		}
+	}
+	return nil
+}

@@ -11,8 +11,10 @@ func (s *Server) newSortOrder() *sortorder.Keeper {
 	return sortorder.New(sortorder.Config{
 		Node: s.Config.Name, Postgres: s.Postgres, OtherServer: s.Machines.PeerCollations, Log: s.Log,
 		Databases: func() (names []string) {
-			for _, d := range s.Databases() {
-				names = append(names, d.Name)
+			if accounts := s.accounts.Load(); accounts != nil {
+				for _, a := range *accounts {
+					names = append(names, a.Database)
+				}
 			}
 			return names
 		},

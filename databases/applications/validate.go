@@ -18,6 +18,9 @@ func Validate(cfg config.Node) (all configcheck.Problems) {
 		key := fmt.Sprintf("applications.databases.%d", i)
 		all.Add(key, cmp.Or(postgres.ValidateApplicationName(d.Name), postgres.ValidateApplicationName(d.User),
 			postgres.ValidateExtensions(d.Extensions), checkSupported(d.Extensions)))
+		for _, name := range d.Copies {
+			all.Add(key+".copies", postgres.ValidateApplicationName(name))
+		}
 		password, err := d.ReadPassword()
 		if err != nil { // the check of all files reports it
 			continue
@@ -100,6 +103,14 @@ func NewForm(cfg config.Node) string {
 	}
 	if slices.ContainsFunc(cfg.Applications.Databases, func(d config.Application) bool { return d.AllowBulkLoad }) {
 		return "allow_bulk_load"
+	}
+	for _, d := range cfg.Applications.Databases {
+		if d.DumpEvery != 0 {
+			return "dump_every"
+		}
+		if len(d.Copies) > 0 {
+			return "copies of databases"
+		}
 	}
 	return ""
 }

@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"net/netip"
 	"path/filepath"
+	"slices"
 	"strings"
+	"time"
 
 	"kineshim/internal/cli/textinput"
 	"kineshim/internal/fsutil"
@@ -54,6 +56,23 @@ type Application struct {
 	Extensions []string `yaml:"extensions,omitempty"`
 	// AllowBulkLoad lets the user set session_replication_role, which turns off foreign keys and triggers.
 	AllowBulkLoad bool `yaml:"allow_bulk_load,omitempty"`
+	// DumpEvery replaces Backup.DatabasesEvery for this database, unless it is 0.
+	DumpEvery time.Duration `yaml:"dump_every,omitempty"`
+	// Copies are the databases that were restored beside this one. The user may connect to them, but they
+	// are neither created nor backed up.
+	Copies []string `yaml:"copies,omitempty"`
+}
+
+// Names returns the database's name, and those of its copies.
+func (a Application) Names() []string { return append([]string{a.Name}, a.Copies...) }
+
+// WithoutCopies returns a list in which no database has copies.
+func WithoutCopies(all []Application) []Application {
+	all = slices.Clone(all)
+	for i := range all {
+		all[i].Copies = nil
+	}
+	return all
 }
 
 // ReadPassword returns the content of PasswordFile, without the trailing newline.
@@ -71,6 +90,10 @@ const (
 	// to established ones.
 	AppsConnecting  = 20
 	maxApplications = 100
+	// MaxCopies limits the copies of one database.
+	MaxCopies = 10
+	// minDumpEvery limits Application.DumpEvery, because each dump reads and uploads the whole database.
+	minDumpEvery = 5 * time.Minute
 )
 
 // Enabled reports whether any key is set.
@@ -166,10 +189,18 @@ func (m *fieldErrors) databases(n *Node) {
 	names := map[string]bool{}
 	for i, d := range all {
 		key := fmt.Sprintf("applications.databases.%d", i)
-		if names[d.Name] {
-			m.add(key, "the database %q is listed twice", d.Name)
+		for _, name := range d.Names() {
+			if names[name] {
+				m.add(key, "the database %q is listed twice", name)
+			}
+			names[name] = true
 		}
-		names[d.Name] = true
+		if len(d.Copies) > MaxCopies {
+			m.add(key+".copies", "has %d names; the limit is %d", len(d.Copies), MaxCopies)
+		}
+		if d.DumpEvery != 0 {
+			m.between(key+".dump_every", d.DumpEvery, minDumpEvery, maxDumpEvery)
+		}
 		if !filepath.IsAbs(d.PasswordFile) {
 			m.add(key+".password_file", "%q is not an absolute path", d.PasswordFile)
 		}

@@ -64,6 +64,9 @@ const (
 	DefaultKeepHours, DefaultKeepDays, DefaultKeepWeeks = 24, 14, 8
 )
 
+// maxDumpEvery is the longest interval between a database's dumps.
+const maxDumpEvery = 7 * 24 * time.Hour
+
 // VerifyAtLayout is the format of Backup.VerifyAt.
 const VerifyAtLayout = "15:04"
 
@@ -136,7 +139,7 @@ func (m *fieldErrors) backup(n *Node) {
 		return
 	}
 	m.between("backup.interval", b.Interval, time.Second, time.Hour)
-	m.between("backup.databases_every", b.DatabasesEvery, time.Minute, 7*24*time.Hour)
+	m.between("backup.databases_every", b.DatabasesEvery, time.Minute, maxDumpEvery)
 	if _, err := time.Parse(VerifyAtLayout, b.VerifyAt); err != nil {
 		m.add("backup.verify_at", "%q must be a time of day, such as %q", b.VerifyAt, DefaultVerifyAt)
 	}

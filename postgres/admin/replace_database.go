@@ -129,23 +129,36 @@ func (ad *Admin) exchange(
 	if err := prepareExchange(ctx, conn, control, a.Database, disconnect); err != nil {
 		return fmt.Errorf("exchange the databases: %w", err)
 	}
-	if len(settings) > 0 {
-		args := [][]byte{[]byte(a.Database), []byte(a.User), settings}
-		if err := conn.ExecParams(ctx, mergeSettings, args, nil, nil, nil).Read().Err; err != nil {
-			return fmt.Errorf("restore the settings: %w", err)
-		}
+	if err := restoreSettings(ctx, conn, a, settings); err != nil {
+		return err
 	}
-	pgsession.ClearWarning(conn)
-	err := pgsession.Execute(ctx, conn, `COMMIT`)
-	if w := pgsession.Warning(conn); err == nil && w != "" { // the wait for the standby was canceled
-		err = errors.New(w)
-	}
-	if err != nil {
+	if err := commitReplicated(ctx, conn); err != nil {
 		return fmt.Errorf("the outcome is unknown, and the database has either its old or its new content: "+
 			"restore it again: %w", err)
 	}
 	ad.log.Info("replaced the content of an application database", "database", a.Database)
 	return nil
+}
+
+func restoreSettings(ctx context.Context, conn *pgconn.PgConn, a postgres.Application, settings []byte) error {
+	if len(settings) == 0 {
+		return nil
+	}
+	args := [][]byte{[]byte(a.Database), []byte(a.User), settings}
+	if err := conn.ExecParams(ctx, mergeSettings, args, nil, nil, nil).Read().Err; err != nil {
+		return fmt.Errorf("restore the settings: %w", err)
+	}
+	return nil
+}
+
+// commitReplicated commits a transaction. After an error, the outcome is unknown.
+func commitReplicated(ctx context.Context, conn *pgconn.PgConn) error {
+	pgsession.ClearWarning(conn)
+	err := pgsession.Execute(ctx, conn, `COMMIT`)
+	if w := pgsession.Warning(conn); err == nil && w != "" { // the wait for the standby was canceled
+		return errors.New(w)
+	}
+	return err
 }
 
 func (ad *Admin) stagingPassfile() string { return ad.dir.Path("staging.pgpass") }

@@ -298,7 +298,9 @@ func (w *Writer) settings() map[string]string {
 func (w *Writer) applicationHBA() []string {
 	var lines []string
 	for _, a := range w.operator().applications {
-		lines = append(lines, fmt.Sprintf(`local "%s" "%s" scram-sha-256`, a.Database, a.User))
+		for _, database := range append([]string{a.Database}, a.Copies...) {
+			lines = append(lines, fmt.Sprintf(`local "%s" "%s" scram-sha-256`, database, a.User))
+		}
 	}
 	return lines
 }

@@ -45,6 +45,8 @@ func (n *node) databases() appdump.Databases {
 		Disconnect:   func(pids []int) { n.applications.Load().Disconnect(pids) },
 		CheckSpace:   func() error { return n.applications.Load().CheckSpace() },
 		ReportLoad:   n.agent.ReportDatabaseLoad,
+
+		CheckSpareSpace: func() error { return n.applications.Load().CheckSpareSpace() },
 	}
 }
 

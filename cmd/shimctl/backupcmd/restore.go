@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"kineshim/backup/archive"
@@ -28,7 +29,7 @@ type backupRestoreOptions struct{ yes, noUndo, allowPartial bool }
 
 func newRestore(a *command.App) *cobra.Command {
 	var s backupSource
-	var database string
+	var database, copyName string
 	var o backupRestoreOptions
 	cmd := &cobra.Command{
 		Use: "restore", Short: "put the cluster's keys, or one database, back to a moment", Args: command.NoArgs,
@@ -39,32 +40,44 @@ state stays in the backup, so another restore can undo this one.
 It doesn't change application databases, volumes or settings. With --database, it replaces only
 that database, with its last dump before the moment. Indexes, constraints and the like that can't be
 created are named, and the exit code is then 1. A database that has tables is only replaced without
-them if you add --allow-partial.`,
+them if you add --allow-partial.
+
+With --as, it loads that dump into a new database instead, and leaves the present one alone. The copy
+has the same login, and isn't backed up. Remove it with shimctl database drop.`,
 		Example: `  sudo shimctl backup restore --at "2026-12-26 14:05"
   sudo shimctl backup restore --at 10m
-  sudo shimctl backup restore --database shop --at 2d`,
-		RunE: command.Run(func(ctx context.Context, _ []string) error {
-			if s.KeyFile == "-" && !o.yes {
-				return exitcode.Errorf(exitcode.Usage, "standard input can't have both the key and the confirmation: add --yes")
-			}
-			n, err := transfercmd.ConnectToPrimary(ctx, a)
-			if err != nil {
-				return err
-			}
-			b, err := openMoment(ctx, a, s, n)
-			if err != nil {
-				return err
-			}
-			defer b.close()
-			if database != "" {
-				return restoreDatabase(ctx, a, b, database, o)
-			}
-			return restoreBackup(ctx, a, b, o)
-		}),
+  sudo shimctl backup restore --database shop --at 2d
+  sudo shimctl backup restore --database shop --at 2h --as shop_old`,
 	}
+	cmd.RunE = command.Run(func(ctx context.Context, _ []string) error {
+		wantsCopy := cmd.Flags().Changed("as") // an empty name must not replace the database
+		if wantsCopy && (database == "" || copyName == "") {
+			return exitcode.Errorf(exitcode.Usage, "--as needs a name for the copy, and --database NAME")
+		}
+		if s.KeyFile == "-" && !o.yes && !wantsCopy {
+			return exitcode.Errorf(exitcode.Usage, "standard input can't have both the key and the confirmation: add --yes")
+		}
+		n, err := transfercmd.ConnectToPrimary(ctx, a)
+		if err != nil {
+			return err
+		}
+		b, err := openMoment(ctx, a, s, n)
+		if err != nil {
+			return err
+		}
+		defer b.close()
+		if wantsCopy {
+			return restoreCopy(ctx, a, b, database, copyName)
+		}
+		if database != "" {
+			return restoreDatabase(ctx, a, b, database, o)
+		}
+		return restoreBackup(ctx, a, b, o)
+	})
 	s.addTo(cmd)
 	s.moment.Add(cmd.Flags())
 	cmd.Flags().StringVar(&database, "database", "", "restore the application database with this `name` instead")
+	cmd.Flags().StringVar(&copyName, "as", "", "load the database's dump into a new database with this `name`")
 	cmd.Flags().BoolVar(&o.yes, "yes", false, "skip the confirmation")
 	cmd.Flags().BoolVar(&o.noUndo, "no-undo", false, "don't back up the present state first")
 	cmd.Flags().BoolVar(&o.allowPartial, "allow-partial", false,
@@ -118,26 +131,67 @@ func restoreBackup(ctx context.Context, a *command.App, b *openedBackup, o backu
 	return transfercmd.RestoreContent(ctx, a, b.node, &r.Content, r.Size)
 }
 
-func restoreDatabase(ctx context.Context, a *command.App, b *openedBackup, name string, o backupRestoreOptions) error {
+// chooseDump returns a database's last dump before the moment, and the request that restores it.
+func chooseDump(
+	ctx context.Context, a *command.App, b *openedBackup, name string,
+) (e catalog.Entry, _ *proto.RestoreDatabaseRequest, _ error) {
 	all, err := b.List(ctx)
 	if err != nil {
-		return err
+		return e, nil, err
 	}
-	e, err := all.DumpAt(name, b.moment)
-	if err != nil {
-		return err
+	if e, err = all.DumpAt(name, b.moment); err != nil {
+		return e, nil, err
 	}
 	dump, err := b.Open(ctx, e)
 	if err != nil {
-		return fmt.Errorf("%w\nnothing has changed", err)
+		return e, nil, fmt.Errorf("%w\nnothing has changed", err)
 	}
-	request := &proto.RestoreDatabaseRequest{Name: name, Operator: client.Operator(), AllowPartial: o.allowPartial}
+	request := &proto.RestoreDatabaseRequest{Name: name, Operator: client.Operator()}
 	dump.Close() // the confirmation may take longer than the destination waits
 	if request.Settings, err = b.DumpSettings(ctx, all, e); archive.IsLost(err) {
 		fmt.Fprintf(a.Stderr, "shimctl: warning: %v; the database's settings stay as they are\n", err)
 	} else if err != nil {
-		return fmt.Errorf("%w\nnothing has changed", err)
+		return e, nil, fmt.Errorf("%w\nnothing has changed", err)
 	}
+	return e, request, nil
+}
+
+// restoreCopy needs no confirmation, because it replaces nothing.
+func restoreCopy(ctx context.Context, a *command.App, b *openedBackup, name, copyName string) error {
+	e, request, err := chooseDump(ctx, a, b, name)
+	if err != nil {
+		return err
+	}
+	request.Copy = copyName
+	result, err := uploadDump(ctx, a, b, e, request)
+	if err != nil {
+		return err
+	}
+
+	for _, note := range result.GetNotes() {
+		fmt.Fprintln(a.Stderr, note)
+	}
+	fmt.Fprintf(a.Stdout, `Loaded the dump of %s from %s into %s, which isn't backed up.
+  To read it:    sudo shimctl database psql %[3]s
+  To remove it:  sudo shimctl database drop %[3]s
+`, name, catalog.Format(e.Time), copyName)
+	return skippedError(result)
+}
+
+func skippedError(result *proto.RestoreDatabaseResponse) error {
+	if len(result.GetSkipped()) == 0 {
+		return nil
+	}
+	return fmt.Errorf("it has all its rows, but these could not be created:\n%s",
+		render.Indent(strings.Join(result.GetSkipped(), "\n")))
+}
+
+func restoreDatabase(ctx context.Context, a *command.App, b *openedBackup, name string, o backupRestoreOptions) error {
+	e, request, err := chooseDump(ctx, a, b, name)
+	if err != nil {
+		return err
+	}
+	request.AllowPartial = o.allowPartial
 	fmt.Fprintf(a.Stdout, "Restore the database %s from its dump of %s.\n  ALL CHANGES to it since then will be lost, "+
 		"and its connections closed.\n", name, catalog.Format(e.Time))
 	if err := prepareRestore(ctx, a, b.node, o, "replace "+name, proto.RunBackupRequest_SNAPSHOT); err != nil {
@@ -148,11 +202,7 @@ func restoreDatabase(ctx context.Context, a *command.App, b *openedBackup, name 
 		return err
 	}
 	fmt.Fprintf(a.Stdout, "Restored the database %s.\n", name)
-	var partial error
-	if skipped := result.GetSkipped(); len(skipped) > 0 {
-		partial = fmt.Errorf("it has all its rows, but these could not be created:\n%s",
-			render.Indent(strings.Join(skipped, "\n")))
-	}
+	partial := skippedError(result)
 	if err := withdrawFindings(ctx, a, b.node); err != nil {
 		fmt.Fprintf(a.Stderr, "shimctl: warning: %v; run shimctl verify\n", err)
 	}
@@ -185,13 +235,20 @@ func uploadDump(ctx context.Context, a *command.App, b *openedBackup, e catalog.
 	defer dump.close()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // a canceled stream is rolled back
-	out, err := proto.NewBackupControlClient(b.node.Conn).RestoreDatabase(ctx)
+	open := proto.NewBackupControlClient(b.node.Conn).RestoreDatabase
+	if request.GetCopy() != "" {
+		open = proto.NewDatabasesClient(b.node.Conn).RestoreCopy
+	}
+	out, err := open(ctx)
 	if err != nil {
 		return nil, explainBackupError(b.node, err)
 	}
 	result, err := proto.SendDump(out, request, dump)
 	if _, fromNode := status.FromError(err); !fromNode {
 		return nil, fmt.Errorf("%w\nnothing has changed", err)
+	}
+	if s := status.Convert(err); s.Code() == codes.Unknown {
+		return nil, errors.New(s.Message())
 	}
 	return result, explainBackupError(b.node, err)
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -21,6 +22,7 @@ func newCreate(a *command.App) *cobra.Command {
 	var r proto.CreateDatabaseRequest
 	var target appsecret.Secret
 	var allowBulkLoad bool
+	var dumpEvery time.Duration
 	format := command.Table
 	cmd := &cobra.Command{
 		Use: "create NAME", Short: "create a database with its user, and print how to connect", Args: oneName,
@@ -37,6 +39,9 @@ and the Secret have CloudNativePG's keys.`,
 		if cmd.Flags().Changed("allow-bulk-load") { // without the flag, the setting stays as it is
 			r.AllowBulkLoad = &allowBulkLoad
 		}
+		if cmd.Flags().Changed("dump-every") {
+			r.DumpEveryNs = new(int64(dumpEvery))
+		}
 	}
 	f := cmd.Flags()
 	f.StringVar(&r.User, "user", "", "the owner's `name` (default: the database's)")
@@ -47,6 +52,7 @@ and the Secret have CloudNativePG's keys.`,
 		"allow plain text from anywhere, and turn automatic TLS off, for all databases")
 	f.StringVar(&r.Listen, "listen", "", "serve all databases at `host:port` (default: the virtual addresses, 5432)")
 	f.BoolVar(&allowBulkLoad, "allow-bulk-load", false, "let the user turn off foreign keys for a session; =false revokes")
+	f.DurationVar(&dumpEvery, "dump-every", 0, "back it up at this `interval`, 5m to 168h; 0: as the others")
 	f.BoolVar(&r.NewPassword, "new-password", false, "replace the user's password, for all its databases")
 	f.Var(&target, "secret", "write the credentials to this Kubernetes Secret")
 	f.StringVar(&target.Kubeconfig, "kubeconfig", kubeconfig.K3sAdmin, "the kubeconfig `file` of a cluster admin")
@@ -76,6 +82,10 @@ func (s session) create(ctx context.Context, r *proto.CreateDatabaseRequest, tar
 	}
 	if r.GetAllowBulkLoad() && !login.AllowBulkLoad {
 		return errors.New("the database exists, but --allow-bulk-load isn't in effect: " +
+			"upgrade kineshim on both servers, and run this again")
+	}
+	if r.DumpEveryNs != nil && r.GetDumpEveryNs() != login.DumpEveryNs {
+		return errors.New("the database exists, but --dump-every isn't in effect: " +
 			"upgrade kineshim on both servers, and run this again")
 	}
 	if target.String() != "" {

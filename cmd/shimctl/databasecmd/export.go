@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -22,10 +23,13 @@ import (
 var configFile = config.DefaultNodeFile
 
 func newExport(a *command.App) *cobra.Command {
-	return &cobra.Command{
+	var tables []string
+	cmd := &cobra.Command{
 		Use: "export NAME FILE", Short: "write a current dump of a database to a file",
 		Long: `export runs pg_dump as the database's owner, and needs no backup destination. FILE is only replaced
-by a complete dump. Load it with import, or elsewhere with pg_restore --no-owner --no-acl.`,
+by a complete dump. Load it with import, or elsewhere with pg_restore --no-owner --no-acl.
+
+With --table, FILE is SQL for psql that creates only those tables, with their partitions.`,
 		Example: `  sudo shimctl database export shop shop.dump`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 2 || args[1] == "" || args[1] == "-" {
@@ -34,12 +38,14 @@ by a complete dump. Load it with import, or elsewhere with pg_restore --no-owner
 			return nil
 		},
 		RunE: withSession(a, func(ctx context.Context, s session, args []string) error {
-			return s.export(ctx, args[0], args[1])
+			return s.export(ctx, args[0], args[1], tables)
 		}),
 	}
+	cmd.Flags().StringArrayVar(&tables, "table", nil, "dump only the table with this `name`, as in SQL; can be repeated")
+	return cmd
 }
 
-func (s session) export(ctx context.Context, name, path string) error {
+func (s session) export(ctx context.Context, name, path string, tables []string) error {
 	if info, err := os.Lstat(path); err == nil && !info.Mode().IsRegular() {
 		return fmt.Errorf("%s is not a regular file: choose another name", path)
 	}
@@ -53,6 +59,12 @@ func (s session) export(ctx context.Context, name, path string) error {
 	if err != nil {
 		return err
 	}
+
+	selection, err := s.dumpSelection(ctx, login, tables)
+	if err != nil {
+		return err
+	}
+	dump.Args = append(dump.Args, selection...)
 
 	err = transfer.WriteWhole(ctx, path, func(f *os.File) error {
 		if len(login.Password) > 0 { // otherwise pg_dump prompts for it
@@ -68,7 +80,11 @@ func (s session) export(ctx context.Context, name, path string) error {
 		return err
 	}
 
-	_, err = fmt.Fprintf(s.Stdout, "Exported the database %s to %s.\n", name, path)
+	what := "the database " + name
+	if len(tables) > 0 {
+		what = strings.Join(tables, ", ") + " from " + what
+	}
+	_, err = fmt.Fprintf(s.Stdout, "Exported %s to %s.\n", what, path)
 	return err
 }
 
@@ -76,7 +92,7 @@ func (s session) export(ctx context.Context, name, path string) error {
 // that the server's pg_restore can't read.
 func (s session) dumpCommand(ctx context.Context, login *proto.DatabaseLogin) (*exec.Cmd, error) {
 	commandOf := func(program string) *exec.Cmd {
-		dump := exec.CommandContext(ctx, program, "--format=custom")
+		dump := exec.CommandContext(ctx, program)
 		dump.Env = loginEnvironment(login)
 		return dump
 	}

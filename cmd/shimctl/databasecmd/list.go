@@ -71,6 +71,12 @@ func (s session) printTable(all ...*proto.DatabaseInfo) error {
 		if b := s.node.Status.GetBackup(); b != nil && (b.Unlisted || !d.Configured) {
 			backup = "unknown"
 		}
+		if d.CopyOf != "" {
+			backup, state = "never", "copy of "+d.CopyOf
+			if !d.Exists {
+				state += ", without data: restore it again, or drop it"
+			}
+		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%d of %d\t%s\t%s\n",
 			d.Name, d.User, bytesize.Format(d.SizeBytes), d.Connections, d.ConnectionLimit, backup, state)
 	}

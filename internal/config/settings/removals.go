@@ -60,7 +60,9 @@ func (s Snapshot) inventory(cfg config.Node) (_ inventory, unreadable []string) 
 
 	all := inventory{}
 	for _, database := range cfg.Applications.Databases {
-		all.add("the database %s", database.Name)
+		for _, name := range database.Names() {
+			all.add("the database %s", name)
+		}
 	}
 	all.addAddresses(cfg)
 	all.addChannels(s.withSecrets(cfg.Alarms))
