@@ -158,3 +158,16 @@ func TestSpaceGuard_RefusesActiveDatabasesWhileADirectoryGrows(t *testing.T) {
 		r.expect(false, time.Second, aboveResume, aboveResume)
 	})
 }
+
+func TestCheckSpareSpace_FailsBeforeWritesStop(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newGuardRig(t)
+		s := &Server{space: r.spaceGuard}
+		for standbyMB, wantError := range map[int64]bool{aboveResume: false, betweenMarks: true} {
+			r.expect(false, time.Second, aboveResume, standbyMB)
+			if err := s.CheckSpareSpace(); (err != nil) != wantError {
+				t.Errorf("with %d MB, CheckSpareSpace() = %v; want an error: %t", standbyMB, err, wantError)
+			}
+		}
+	})
+}
