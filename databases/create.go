@@ -52,14 +52,19 @@ func (p *Primary) create(
 	}
 
 	hadAutomaticTLS := p.Current().Applications.AutomaticTLS()
-	var previous []string
+	var previous, ownerNotes []string
 	notes, members, err := p.edit(ctx, func(s *section) error {
 		previous = extensionsOf(s.Databases, r.Name)
+		if err := s.checkOwner(r, user); err != nil {
+			return err
+		}
+		ownerNotes = s.handOver(r, user)
 		return cmp.Or(s.setAccess(r, len(p.Current().VIPs) > 0), s.setEntry(r, user, verifier))
 	})
 	if err != nil {
 		return nil, err
 	}
+	notes = append(notes, ownerNotes...)
 	if hadAutomaticTLS && r.AcceptPlainText {
 		notes = append(notes, "Warning: --accept-plain-text has turned TLS off for all databases. "+
 			"To turn it on again, remove accept_plain_text with shimctl config edit.")
@@ -148,6 +153,9 @@ func (s *section) setEntry(r *pb.CreateDatabaseRequest, user, verifier string) e
 	entry.Locale = cmp.Or(r.Locale, entry.Locale)
 	entry.Connections = cmp.Or(int(r.Connections), entry.Connections)
 	entry.Extensions = withExtensions(entry.Extensions, r.Extensions)
+	if r.Namespace != nil {
+		entry.Namespace = r.GetNamespace()
+	}
 	if r.AllowBulkLoad != nil {
 		entry.AllowBulkLoad = r.GetAllowBulkLoad()
 	}

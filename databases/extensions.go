@@ -14,10 +14,7 @@ import (
 )
 
 func extensionsOf(all []config.Application, database string) []string {
-	if i := slices.IndexFunc(all, named(database)); i >= 0 {
-		return all[i].Extensions
-	}
-	return nil
+	return entryOf(all, database).Extensions
 }
 
 // indexOfExtension returns where the list has the extension, with any version or none; or -1.

@@ -17,6 +17,7 @@ import (
 	"kineshim/databases/applications"
 	"kineshim/internal/config"
 	"kineshim/internal/config/settings"
+	"kineshim/postgres/admin"
 	pb "kineshim/proto"
 )
 
@@ -32,6 +33,8 @@ type Primary struct {
 	Log    *slog.Logger
 
 	changing sync.Mutex // keeps Create from adopting what Drop is about to delete
+	// rejections is guarded by changing.
+	rejections map[admin.RejectedExtension]rejection
 }
 
 var (
@@ -60,6 +63,7 @@ func (p *Primary) List(ctx context.Context, _ *pb.ListDatabasesRequest) (*pb.Lis
 			r.Databases = append(r.Databases, d)
 		}
 		d.Configured = true
+		d.Namespace = entry.Namespace
 		d.ConnectionLimit = int32(entry.Connections)
 		listCopies(r, entry)
 	}
@@ -91,6 +95,9 @@ func (p *Primary) Drop(ctx context.Context, r *pb.DatabaseRequest) (*pb.Database
 	}
 	p.Log.Warn("dropping a database", "database", r.Name, "operator", r.Operator)
 	notes, members, err := p.edit(ctx, func(s *section) error {
+		if entry := entryOf(s.Databases, r.Name); entry.HasNamespace() && entry.Namespace != r.CheckedNamespace {
+			return fmt.Errorf("a Secret in the namespace %s may still ask for %s: run this again", entry.Namespace, r.Name)
+		}
 		s.Databases = slices.DeleteFunc(s.Databases, named(r.Name))
 		s.removeCopy(r.Name)
 		return nil
@@ -113,6 +120,14 @@ func (p *Primary) Drop(ctx context.Context, r *pb.DatabaseRequest) (*pb.Database
 
 func named(name string) func(config.Application) bool {
 	return func(a config.Application) bool { return a.Name == name }
+}
+
+// entryOf returns the zero value if the database has no entry.
+func entryOf(all []config.Application, name string) config.Application {
+	if i := slices.IndexFunc(all, named(name)); i >= 0 {
+		return all[i]
+	}
+	return config.Application{}
 }
 
 func ownedBy(user string) func(config.Application) bool {

@@ -38,6 +38,21 @@ func (r Router) Drop(ctx context.Context, in *pb.DatabaseRequest) (*pb.DatabaseN
 	return route(ctx, r, in, r.Own.Drop, r.Peer.Drop)
 }
 
+// Permission implements Databases. Each server's job asks every minute, with or without a primary.
+func (r Router) Permission(ctx context.Context, in *pb.DatabasePermissionRequest) (*pb.DatabasePermission, error) {
+	return r.Own.Permission(ctx, in)
+}
+
+// Permit implements Databases.
+func (r Router) Permit(ctx context.Context, in *pb.PermitDatabasesRequest) (*pb.DatabasePermission, error) {
+	return route(ctx, r, in, r.Own.Permit, r.Peer.Permit)
+}
+
+// Declare implements Databases.
+func (r Router) Declare(ctx context.Context, in *pb.DeclareDatabaseRequest) (*pb.DeclareDatabaseResponse, error) {
+	return route(ctx, r, in, r.Own.Declare, r.Peer.Declare)
+}
+
 func route[In, Out any](ctx context.Context, r Router, in In, own func(context.Context, In) (Out, error),
 	peer func(context.Context, In, ...grpc.CallOption) (Out, error)) (Out, error) {
 	if r.Own.Data.IsPrimary() {

@@ -23,6 +23,8 @@ const (
 type section struct {
 	config.Applications
 	newPassword string
+	// automatic is settings.Change.Automatic.
+	automatic bool
 }
 
 // edit changes the newest version of the section, and returns notes for the operator, and the
@@ -88,5 +90,5 @@ func (s section) request() (settings.Change, error) {
 		}
 		return path, err
 	})
-	return settings.Change{YAML: []byte(s.text()), Files: files}, err
+	return settings.Change{YAML: []byte(s.text()), Files: files, Automatic: s.automatic}, err
 }

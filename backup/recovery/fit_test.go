@@ -25,6 +25,9 @@ func TestFit_DropsTheOldServersAddresses(t *testing.T) {
 		if !strings.Contains(text, want) || strings.Contains(text, "192.0.2.10") || !strings.Contains(text, "/old/password") {
 			t.Errorf("with a virtual address: %t:\n%s", hasVIP, text)
 		}
+		if !strings.Contains(text, "namespace: web") || !strings.Contains(text, "requests:") {
+			t.Errorf("with a virtual address: %t: the owner or the permission is lost:\n%s", hasVIP, text)
+		}
 		for _, part := range []string{"own disk", "won't listen"} {
 			if !strings.Contains(strings.Join(src.Warnings, "\n"), part) {
 				t.Errorf("no %q in %q", part, src.Warnings)

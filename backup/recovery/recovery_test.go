@@ -26,7 +26,8 @@ import (
 
 const oldConfig = `{"sections": {
 	"alarms": "alarms: {ca_file: /old/ca}",
-	"applications": "applications: {port: 5432, databases: [{name: shop, password_file: /old/password}]}",
+	"applications": "applications:\n  port: 5432\n  requests: {namespaces: [web]}\n` +
+	`  databases: [{name: shop, namespace: web, password_file: /old/password}]",
 	"backup": "backup: {to: 's3://old/x', credentials_file: /old/s3, keep: {days: 3}}"},
 	"files": {"/old/password": "c2VjcmV0", "/old/ca": "eA=="}}`
 
@@ -174,6 +175,9 @@ func TestWorker_ResumesAfterEachStep(t *testing.T) {
 		c.run(t)
 		if w := c.run(t); w != "" || !slices.Equal(c.effects, allEffects) || stageIn(c.dir).has("") {
 			t.Errorf("crash after %s: effects %v, warnings %q", step, c.effects, w)
+		}
+		if a := c.cfg.Applications; !a.Requests.Allows("web") || a.Databases[0].Namespace != "web" {
+			t.Errorf("the applications are %+v, want the old permission and owner", a)
 		}
 		if b := c.cfg.Backup; c.tables != "older" || b.Keep.Days != 3 || !filepath.IsAbs(b.To) ||
 			b.CredentialsFile != "" || c.cfg.BackupKeyFile == "" || !slices.Contains(c.files, "secret") {

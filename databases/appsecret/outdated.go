@@ -65,6 +65,16 @@ func secretUpdates(ctx context.Context, conn grpc.ClientConnInterface) (commands
 			continue
 		}
 
+		// The command must not give the password to a namespace that has lost the database, or never had it.
+		inOtherNamespace := d.Namespace != "" && d.Namespace != s.Namespace
+		if inOtherNamespace || s.Annotations[RequestAnnotation] != "" {
+			continue
+		}
+		target := d.Name
+		if d.Namespace != "" {
+			target += " --namespace " + d.Namespace
+		}
+
 		login, err := api.Login(ctx, &proto.DatabaseRequest{Name: d.Name})
 		if err != nil {
 			return commands, err
@@ -73,7 +83,7 @@ func secretUpdates(ctx context.Context, conn grpc.ClientConnInterface) (commands
 		// Login has no password if only a hash is stored.
 		oldPassword := len(login.Password) > 0 && !bytes.Equal(s.Data["password"], login.Password)
 		if oldPassword || hasOldAddress(s, login, virtual) || hasOldSSLMode(s, login) {
-			commands += fmt.Sprintf("  sudo shimctl database create %s --secret %s/%s\n", d.Name, s.Namespace, s.Name)
+			commands += fmt.Sprintf("  sudo shimctl database create %s --secret %s/%s\n", target, s.Namespace, s.Name)
 		}
 	}
 	return commands, nil

@@ -24,6 +24,9 @@ import (
 // Annotation marks a Secret as written by shimctl database create, and names its database.
 const Annotation = "kineshim/database"
 
+// RequestAnnotation names the labeled Secret for which package declared keeps this one up to date.
+const RequestAnnotation = "kineshim/requested-by"
+
 var (
 	secrets    = kube.Resource{API: "/api/v1", Plural: "secrets"}
 	namespaces = kube.Resource{API: "/api/v1", Plural: "namespaces"}

@@ -25,6 +25,9 @@ type Job struct {
 	Step func(context.Context, *Daemon) (again bool, _ error)
 	// Every is the pause between two steps.
 	Every time.Duration
+	// AlongsideEvery, if set, is the pause after which the job runs again while the unit's other jobs are still
+	// running. They delay the timer, which counts from the end of the run.
+	AlongsideEvery time.Duration
 	// RetryFor is how long after the last success a failed step is repeated.
 	RetryFor time.Duration
 	// Retrying, if set, gets each error after which the job continues.
@@ -53,11 +56,22 @@ func (r Runner) Run(ctx context.Context, jobs ...Job) error {
 	defer d.Close()
 
 	failures := make([]error, len(jobs))
-	var running sync.WaitGroup
+	othersRun, othersEnded := context.WithCancel(ctx)
+	var running, alongside sync.WaitGroup
 	for i, job := range jobs {
-		running.Go(func() { failures[i] = job.run(ctx, d) })
+		if job.AlongsideEvery == 0 {
+			running.Go(func() { failures[i] = job.run(ctx, d) })
+			continue
+		}
+		alongside.Go(func() {
+			for again := true; again; again = timers.Sleep(othersRun, job.AlongsideEvery) {
+				failures[i] = job.run(ctx, d)
+			}
+		})
 	}
 	running.Wait()
+	othersEnded()
+	alongside.Wait()
 	return errors.Join(failures...)
 }
 

@@ -105,3 +105,22 @@ func TestRun_SlowOrFailedJobDelaysNoOther(t *testing.T) {
 		}
 	})
 }
+
+func TestRun_RepeatsJobAlongsideSlowerOnes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		runs, began := 0, time.Now()
+		quick := Job{AlongsideEvery: 10 * time.Second, Step: func(context.Context, *Daemon) (bool, error) {
+			runs++
+			return false, nil
+		}}
+		slow := Job{Step: func(context.Context, *Daemon) (bool, error) {
+			time.Sleep(85 * time.Second)
+			return false, nil
+		}}
+
+		err := runnerDownFor(0, nil).Run(t.Context(), slow, quick)
+		if took := time.Since(began); err != nil || runs != 9 || took != 85*time.Second {
+			t.Errorf("Run() = %v after %v and %d runs; want 9 runs, until the slow job ends", err, took, runs)
+		}
+	})
+}

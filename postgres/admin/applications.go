@@ -73,6 +73,11 @@ func (ad *Admin) ensureApplication(ctx context.Context, a postgres.Application, 
 		return err
 	}
 	defer pgsession.CloseSession(conn)
+	// An application's open transaction can lock its own role or database. It must not use up the time of the
+	// databases after it. This never interrupts a commit.
+	if err := pgsession.Execute(ctx, conn, `SET lock_timeout = '3s'`); err != nil {
+		return err
+	}
 	role, err := queryExists(ctx, conn, `SELECT to_json(EXISTS (SELECT FROM pg_roles WHERE rolname = '%s'))`, a.User)
 	if err != nil {
 		return err

@@ -28,6 +28,25 @@ func TestEnsureApplication_AcceptsKeywordNames(t *testing.T) {
 	}
 }
 
+func TestEnsureApplication_GivesUpOnApplicationsLock(t *testing.T) {
+	ctx := Context(t)
+	shop := postgres.Application{Database: "shop", User: "shop", Connections: 1}
+	a := NewNode(t, testenv.Port(t), 1, func(c *postgres.Config) {
+		c.Applications = []postgres.Application{shop}
+	}).WithData(ctx)
+	a.StartPrimary(ctx, 1)
+	Check(t, "ensure", a.EnsureApplication(ctx, shop, "long password"))
+	conn, err := pgsession.Connect(ctx, a.Config.SocketDir, a.Config.Port, "shop", "long password", "shop", nil)
+	Check(t, "connect", err)
+	defer pgsession.CloseSession(conn)
+	Check(t, "lock the role", pgsession.Execute(ctx, conn, `BEGIN; ALTER ROLE shop PASSWORD 'another password'`))
+
+	const lockNotAvailable = "55P03"
+	if err := a.EnsureApplication(ctx, shop, "long password"); pgsession.SQLState(err) != lockNotAvailable {
+		t.Errorf("EnsureApplication() = %v, want a lock timeout", err)
+	}
+}
+
 func TestEnsureApplication_LimitsAccessAndChangesPassword(t *testing.T) {
 	ctx := Context(t)
 	shop := postgres.Application{Database: "shop", User: "clerk", Connections: 2}

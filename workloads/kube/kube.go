@@ -92,7 +92,11 @@ func Get[T any](ctx context.Context, c *Client, r Resource, name string) (*T, er
 }
 
 // Selector selects objects by their fields and labels. The zero value selects all.
-type Selector struct{ Fields, Labels string }
+type Selector struct {
+	Fields, Labels string
+	// MetadataOnly asks the API server to omit everything else.
+	MetadataOnly bool
+}
 
 // List returns the selected objects, without their managed fields.
 func List[T any](ctx context.Context, c *Client, r Resource, s Selector) ([]T, error) {
@@ -104,6 +108,9 @@ func List[T any](ctx context.Context, c *Client, r Resource, s Selector) ([]T, e
 		}
 		request := c.rest.Get().Param("limit", pageSize).Param("continue", next).
 			Param("fieldSelector", s.Fields).Param("labelSelector", s.Labels)
+		if s.MetadataOnly {
+			request.SetHeader("Accept", "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,application/json")
+		}
 		if err := send(ctx, "list", r, "", request, nil, &page); err != nil {
 			return nil, err
 		}

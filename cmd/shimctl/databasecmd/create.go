@@ -15,13 +15,13 @@ import (
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
 	"kineshim/proto"
-	"kineshim/workloads/kubeconfig"
 )
 
 func newCreate(a *command.App) *cobra.Command {
 	var r proto.CreateDatabaseRequest
 	var target appsecret.Secret
 	var allowBulkLoad bool
+	var namespace string
 	var dumpEvery time.Duration
 	format := command.Table
 	cmd := &cobra.Command{
@@ -39,6 +39,9 @@ and the Secret have CloudNativePG's keys.`,
 		if cmd.Flags().Changed("allow-bulk-load") { // without the flag, the setting stays as it is
 			r.AllowBulkLoad = &allowBulkLoad
 		}
+		if cmd.Flags().Changed("namespace") {
+			r.Namespace = &namespace
+		}
 		if cmd.Flags().Changed("dump-every") {
 			r.DumpEveryNs = new(int64(dumpEvery))
 		}
@@ -55,7 +58,8 @@ and the Secret have CloudNativePG's keys.`,
 	f.DurationVar(&dumpEvery, "dump-every", 0, "back it up at this `interval`, 5m to 168h; 0: as the others")
 	f.BoolVar(&r.NewPassword, "new-password", false, "replace the user's password, for all its databases")
 	f.Var(&target, "secret", "write the credentials to this Kubernetes Secret")
-	f.StringVar(&target.Kubeconfig, "kubeconfig", kubeconfig.K3sAdmin, "the kubeconfig `file` of a cluster admin")
+	f.StringVar(&namespace, "namespace", "", "hand it to the namespace with this `name`; '' takes it back")
+	addKubeconfig(cmd, &target.Kubeconfig)
 	f.VarP(&format, "output", "o", "output format")
 	return cmd
 }
@@ -79,6 +83,9 @@ func (s session) create(ctx context.Context, r *proto.CreateDatabaseRequest, tar
 	defer s.noteRestart(ctx)
 	if r.NewPassword || r.AcceptPlainText {
 		defer appsecret.ReportOutdated(ctx, s.node.Conn, s.Stderr)
+	}
+	if err := s.checkOwner(ctx, r); err != nil {
+		return err
 	}
 	if r.GetAllowBulkLoad() && !login.AllowBulkLoad {
 		return errors.New("the database exists, but --allow-bulk-load isn't in effect: " +

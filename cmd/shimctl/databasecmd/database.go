@@ -22,7 +22,7 @@ const callTimeout = 3 * time.Minute
 // NewDatabase returns the command database.
 func NewDatabase(a *command.App) *cobra.Command {
 	return command.Group("database", "manage PostgreSQL databases for applications, on either server",
-		newCreate(a), newList(a), newPsql(a), newImport(a), newExport(a), newDrop(a))
+		newCreate(a), newList(a), newPsql(a), newImport(a), newExport(a), newDrop(a), newAllow(a), newDisallow(a))
 }
 
 // session is a command's connection to the local node.

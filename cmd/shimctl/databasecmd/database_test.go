@@ -127,6 +127,7 @@ func TestDatabase_BadUsageChangesNothing(t *testing.T) {
 		"drop --yes", "drop shop wiki --yes", "import", "import shop a.sql b.sql", "psql shop wiki", "psql -- shop",
 		"create", "create shop wiki", "create shop --connections many", "create shop -o xml",
 		"create shop --secret app", "create shop --secret default/App", "create shop --secret a/b/c",
+		"disallow", "allow Shop", "allow *",
 	} {
 		t.Run(line, func(t *testing.T) {
 			var f fakeDatabases

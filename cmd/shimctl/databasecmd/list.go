@@ -17,17 +17,23 @@ import (
 
 func newList(a *command.App) *cobra.Command {
 	format := command.Table
+	var kubeconfig string
 	cmd := &cobra.Command{
 		Use: "list", Short: "show each database's size, connections and last backup", Args: command.NoArgs,
-		Long:    `list includes databases that were removed from the settings, which create brings back.`,
+		Long: `list includes databases that were removed from the settings, which create brings back, and the result
+for each Secret that asks for a database.`,
 		Example: `  sudo shimctl database list -o json`,
 		RunE: withSession(a, func(ctx context.Context, s session, _ []string) error {
 			all, err := s.list(ctx)
 			if err != nil {
 				return err
 			}
+			if all.Requests, err = s.requests(ctx, kubeconfig); err != nil {
+				s.note("Warning: can't read all Secrets that ask for a database: " + err.Error())
+			}
 			if format == command.Table {
 				defer appsecret.ReportOutdated(ctx, s.node.Conn, s.Stderr)
+				defer s.printRequests(all, err == nil)
 				return s.printTable(all.Databases...)
 			}
 			text, err := render.JSON(all)
@@ -38,6 +44,7 @@ func newList(a *command.App) *cobra.Command {
 		}),
 	}
 	cmd.Flags().VarP(&format, "output", "o", "output format")
+	addKubeconfig(cmd, &kubeconfig)
 	return cmd
 }
 
@@ -66,6 +73,8 @@ func (s session) printTable(all ...*proto.DatabaseInfo) error {
 			state = "not created yet: see shimctl status"
 		} else if !d.Configured {
 			state = "removed from the settings"
+		} else if d.Namespace != "" {
+			state = "owned by the namespace " + d.Namespace
 		}
 		backup := cmp.Or(d.LastBackup, "none")
 		if b := s.node.Status.GetBackup(); b != nil && (b.Unlisted || !d.Configured) {

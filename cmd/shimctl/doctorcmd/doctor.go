@@ -16,11 +16,13 @@ import (
 
 	"kineshim/backup/backupconfig"
 	"kineshim/cmd/shimctl/internal/command"
+	"kineshim/databases/declared"
 	"kineshim/doctor"
 	"kineshim/internal/config"
 	"kineshim/internal/version"
 	"kineshim/proto"
 	"kineshim/workloads/hold"
+	"kineshim/workloads/kubeconfig"
 )
 
 // NewDoctor returns the command doctor.
@@ -96,7 +98,8 @@ func runJobs(ctx context.Context, a *command.App, path string, probes doctor.Pro
 	}
 
 	a.Sockets = []string{feed.Config.ControlSocket} // with --socket, that may be another cluster than k3s's
-	return a.RunJobs(ctx, feed.Job(), hold.Job(feed.Config, probes.Root), backupconfig.HostFilesJob())
+	return a.RunJobs(ctx, feed.Job(), hold.Job(feed.Config, probes.Root), backupconfig.HostFilesJob(),
+		declared.Job(kubeconfig.K3sAdmin))
 }
 
 // statusOf requests the status of the configured kineshim, or of the one behind the first --socket.

@@ -33,6 +33,9 @@ type Change struct {
 	Compute func(Snapshot) (Change, error)
 	// Restored means that the sections come from a backup, whose data must not wait for the other server.
 	Restored bool
+	// Automatic means that no operator has asked for the change. Undo skips it, it never replaces a concurrent
+	// one, and the other server gets it before it takes effect.
+	Automatic bool
 
 	// conditional makes the change fail if another one to its sections is committed first.
 	conditional bool
@@ -58,14 +61,23 @@ func (s *Server) change(ctx context.Context, c Change, before Snapshot, others [
 	changed, members []string, err error,
 ) {
 	proposal, err := s.proposalFor(c, before)
-	if err == nil && len(proposal) > 0 {
-		err = before.prepareUndo(proposal)
-	}
 	if err != nil {
 		return nil, nil, unchanged(err)
 	}
+	return s.carryOut(ctx, c, proposal, before, others)
+}
+
+// carryOut is change for the proposal that has resulted from c.
+func (s *Server) carryOut(
+	ctx context.Context, c Change, proposal map[string]section, before Snapshot, others []exchanged,
+) (changed, members []string, _ error) {
+	if len(proposal) > 0 && !c.Automatic {
+		if err := before.prepareUndo(proposal); err != nil {
+			return nil, nil, unchanged(err)
+		}
+	}
 	if len(proposal) > 0 {
-		if err := s.submit(ctx, proposal, c.Restored); err != nil {
+		if err := s.submit(ctx, proposal, c); err != nil {
 			return nil, nil, err
 		}
 		others = s.sync(ctx, true)
@@ -117,7 +129,7 @@ func (s Snapshot) propose(c Change, witness Version) (map[string]section, error)
 		x.Restored = c.Restored
 		all[name] = x
 	}
-	if c.conditional {
+	if c.conditional || c.Automatic {
 		for name, x := range all {
 			x.Replaces = new(s.doc.Sections[name].Version)
 			all[name] = x
@@ -165,18 +177,26 @@ func nameFor(key string, content []byte, known ...map[string][]byte) string {
 }
 
 // submit validates the proposal here and on the other data node, and commits it on the primary.
-func (s *Server) submit(ctx context.Context, proposal map[string]section, restored bool) error {
+func (s *Server) submit(ctx context.Context, proposal map[string]section, c Change) error {
 	if err := s.check(ctx, proposal); err != nil {
 		return unchanged(err)
 	}
 	_, primary := s.Primary()
-	committed, err := s.proposeToOther(ctx, message{Proposal: proposal, Commit: !primary}, primary, restored)
+	committed, err := s.proposeToOther(ctx, message{Proposal: proposal, Commit: !primary}, primary, c.Restored)
 	if committed || err != nil {
 		return err
 	}
-	if err := s.commit(ctx, proposal); err != nil {
+	if err := s.commit(proposal); err != nil {
 		return unchanged(err)
 	}
+
+	// PostgreSQL replicates a new database at once. If the primary died before its entry had followed, the
+	// next one would have a database without an owner, and no operator would know.
+	ctx = context.WithoutCancel(ctx)
+	if c.Automatic {
+		s.sync(ctx, true)
+	}
+	s.apply(ctx)
 	return nil
 }
 
@@ -230,7 +250,8 @@ func (s *Server) check(ctx context.Context, proposal map[string]section) error {
 	return nil
 }
 
-func (s *Server) commit(ctx context.Context, proposal map[string]section) error {
+// commit stores the proposal on the primary. The caller then applies it.
+func (s *Server) commit(proposal map[string]section) error {
 	now, primary := s.Primary()
 	if !primary {
 		return errors.New("only the primary can change the cluster settings, and there is none: see shimctl status")
@@ -242,7 +263,6 @@ func (s *Server) commit(ctx context.Context, proposal map[string]section) error 
 	if err := s.Store.commit(proposal, now); err != nil {
 		return fmt.Errorf("%s: %w", s.Name, err)
 	}
-	s.apply(context.WithoutCancel(ctx))
 	return nil
 }
 

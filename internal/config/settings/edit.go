@@ -30,14 +30,19 @@ type Result struct {
 	Removed []string
 }
 
-// Edit is like Change, and also finds what the change removes.
+// Edit is like Change, but keeps the databases that namespaces own, and finds what the change removes.
 func (s *Server) Edit(ctx context.Context, e Edit) (r Result, err error) {
 	s.changing.Lock()
 	defer s.changing.Unlock()
 	others := s.sync(ctx, true)
 	before := s.Store.Snapshot()
 
+	e.conditional = e.Guarded // the other server may add something before the commit
 	proposal, err := s.proposalFor(e.Change, before)
+	if err != nil {
+		return r, unchanged(err)
+	}
+	kept, err := before.keepOwned(proposal, e.Undo)
 	if err != nil {
 		return r, unchanged(err)
 	}
@@ -51,8 +56,11 @@ func (s *Server) Edit(ctx context.Context, e Edit) (r Result, err error) {
 		return r, unchanged(fmt.Errorf("the settings have changed meanwhile, and this would also remove %s: "+
 			"run the command again", strings.Join(unexpected, ", ")))
 	}
-	e.conditional = e.Guarded // the other server may add something before the commit
-	r.Changed, r.Members, err = s.change(ctx, e.Change, before, others)
+	r.Changed, r.Members, err = s.carryOut(ctx, e.Change, proposal, before, others)
+	if len(kept) > 0 {
+		r.Members = append(r.Members, "kept the databases that namespaces own, which only shimctl database drop "+
+			"removes: "+strings.Join(kept, ", "))
+	}
 	return r, err
 }
 

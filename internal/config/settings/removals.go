@@ -64,6 +64,9 @@ func (s Snapshot) inventory(cfg config.Node) (_ inventory, unreadable []string) 
 			all.add("the database %s", name)
 		}
 	}
+	for _, namespace := range cfg.Applications.Requests.Namespaces {
+		all.add("the permission for %s to ask for databases (applications.requests)", namespace)
+	}
 	all.addAddresses(cfg)
 	all.addChannels(s.withSecrets(cfg.Alarms))
 	return all, unreadable

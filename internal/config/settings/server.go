@@ -189,7 +189,10 @@ func (s *Server) Answer(from string, request []byte) []byte {
 			err = s.check(ctx, in.Proposal)
 		}
 		if err == nil && in.Commit {
-			err = s.commit(ctx, in.Proposal)
+			err = s.commit(in.Proposal)
+		}
+		if err == nil && in.Commit {
+			s.apply(ctx)
 		}
 		return s.sectionsFor(in, s.Store.Snapshot()), err
 	})

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"path/filepath"
 
 	"kineshim/internal/fsutil"
@@ -36,11 +35,11 @@ func (s Snapshot) lastRevert() (*revert, error) {
 		return nil, fmt.Errorf("read the previous settings: %w", err)
 	}
 	for _, r := range all {
-		current := map[string]string{}
-		for name := range r.After {
-			current[name] = s.doc.Sections[name].YAML
+		inEffect := r.Cluster == s.doc.Cluster
+		for name, after := range r.After {
+			inEffect = inEffect && r.withoutOwned(name, s.doc.Sections[name].YAML) == r.withoutOwned(name, after)
 		}
-		if r.Cluster == s.doc.Cluster && maps.Equal(current, r.After) {
+		if inEffect {
 			return &r, checkNames(r.Before)
 		}
 	}
@@ -55,7 +54,14 @@ func (s Snapshot) proposeUndo() (map[string]section, error) {
 	if err != nil {
 		return nil, err
 	}
-	return r.Before, nil
+
+	proposal := map[string]section{}
+	for name, x := range r.Before {
+		x.YAML = r.withoutOwned(name, x.YAML)
+		proposal[name] = x
+	}
+	_, err = s.keepOwned(proposal, true)
+	return proposal, err
 }
 
 // prepareUndo stores what the proposal replaces. It keeps the last revert, in case the proposal is refused.
