@@ -2,6 +2,7 @@ package words
 
 import (
 	"fmt"
+	"slices"
 
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
@@ -17,6 +18,15 @@ func startingPods(c health.Condition, p observed.StartingPods) health.Condition 
 
 func withoutPods(c health.Condition, o observed.PodOutage) health.Condition {
 	return c.Because("no pod is ready of " + someOf(o.Workloads))
+}
+
+// withOwnReports adds what the servers that answer say about their k3s.
+func withOwnReports(down []observed.DownServer, r health.Report) []observed.DownServer {
+	down = slices.Clone(down)
+	for i, server := range down {
+		down[i].Starting = server.Starting || (!server.Silent && reportsK3sStart(r, server.Name))
+	}
+	return down
 }
 
 // lostServer returns the only server that is down, if another one could take over. Only then are there
@@ -85,7 +95,8 @@ func giveUp(lost observed.DownServer, survivor string) string {
 	return fmt.Sprintf("%s. Then, on %s: sudo shimctl node off %s", precondition, survivor, lost.Name)
 }
 
-func waitingPods(c health.Condition, p observed.WaitingPods) health.Condition {
+func waitingPods(c health.Condition, p observed.WaitingPods, r health.Report) health.Condition {
+	p.Down = withOwnReports(p.Down, r)
 	c = withoutPods(c, p.PodOutage)
 	lost, ok := lostServer(p.PodOutage)
 	nodeOff := giveUp(lost, p.Survivor)
@@ -135,9 +146,10 @@ func whyPodsWait(p observed.WaitingPods, lost string) (reasons []string) {
 	return reasons
 }
 
-func pendingPods(c health.Condition, p observed.PendingPods) health.Condition {
-	const describe = "kubectl describe pod shows why they don't start"
+func pendingPods(c health.Condition, p observed.PendingPods, r health.Report) health.Condition {
+	const describe = "if they aren't ready within a minute, kubectl describe pod shows why"
 
+	p.Down = withOwnReports(p.Down, r)
 	c = withoutPods(c, p.PodOutage)
 	for _, move := range p.Moves[:min(len(p.Moves), maxFailedMoves)] {
 		c = failedMove(c, move)

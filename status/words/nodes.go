@@ -31,6 +31,13 @@ func repairK3s(c health.Condition, server string, starting bool) health.Conditio
 	return c.Do(checkK3s(server))
 }
 
+// reportsK3sStart is true if a server says that its k3s is starting. Only that server can ask systemd, but
+// without a k3s of its own, it leaves the conditions about its Node and its pods to the other one.
+func reportsK3sStart(r health.Report, server string) bool {
+	access := r.Get(healthcode.KubernetesUnreachable, server)
+	return access.Fails() && access.Waiting
+}
+
 func noKubernetes(c health.Condition, p observed.NoKubernetes) health.Condition {
 	server := c.Subject
 	c = c.Because(server + " can't move pods: " + p.Error)
@@ -49,8 +56,9 @@ func noKubernetes(c health.Condition, p observed.NoKubernetes) health.Condition 
 	return repairK3s(c, server, p.Starting)
 }
 
-func unreadyNode(c health.Condition, p observed.UnreadyNode) health.Condition {
-	return repairK3s(c.Say("The Node of %s is not Ready.", c.Subject), c.Subject, p.Starting)
+func unreadyNode(c health.Condition, p observed.UnreadyNode, r health.Report) health.Condition {
+	starting := p.Starting || reportsK3sStart(r, c.Subject)
+	return repairK3s(c.Say("The Node of %s is not Ready.", c.Subject), c.Subject, starting)
 }
 
 func maintenance(c health.Condition, p observed.Maintenance) health.Condition {
@@ -103,7 +111,8 @@ func removeTaint(node, taint string) string {
 	return fmt.Sprintf("add a toleration, or run: sudo k3s kubectl taint node %s %s-", node, taint)
 }
 
-func addressOnUnreadyNode(c health.Condition, p observed.AddressOnUnreadyNode) health.Condition {
+func addressOnUnreadyNode(c health.Condition, p observed.AddressOnUnreadyNode, r health.Report) health.Condition {
+	p.Starting = p.Starting || reportsK3sStart(r, p.Server)
 	c = applicationsAreDown.say(c, ": the virtual address is on %s, whose Node is not Ready.", p.Server).
 		Because("requests to the virtual address need k3s on " + p.Server)
 	if p.Alternative == "" {

@@ -24,6 +24,7 @@ const (
 
 // pinnedPods has a plan for each fate. The forecast of the recoveries is another condition of the report.
 func pinnedPods(c health.Condition, p observed.PinnedPods, r health.Report) health.Condition {
+	p.Down = withOwnReports(p.Down, r)
 	lost, ok := lostServer(p.PodOutage)
 	switch {
 	case !ok:

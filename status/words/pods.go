@@ -5,8 +5,9 @@ import "kineshim/internal/health/healthcode"
 var podsWords = table{
 	entries: podsEntries,
 	sentences: []sentence{
-		on(noKubernetes), on(unreadyNode), on(maintenance), on(unschedulable), on(addressOnUnreadyNode), on(powerCut),
-		on(singleCopies), on(startingPods), on(waitingPods), on(pendingPods), inReport(pinnedPods),
+		on(noKubernetes), inReport(unreadyNode), on(maintenance), on(unschedulable), inReport(addressOnUnreadyNode),
+		on(powerCut), on(singleCopies), on(startingPods),
+		inReport(waitingPods), inReport(pendingPods), inReport(pinnedPods),
 	},
 }
 
