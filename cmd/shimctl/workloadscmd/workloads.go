@@ -102,8 +102,13 @@ func withWorkloads(ctx context.Context, a *command.App,
 // problemLines returns all that the report says about Nodes and pods that fail.
 func problemLines(r health.Report) (lines []string) {
 	for _, c := range r {
-		if c.Fails() && slices.Contains(healthcode.WorkloadsCodes(), c.Code) {
-			lines = slices.Concat(lines, []string{c.Summary}, c.Details, c.Remedy)
+		if !c.Fails() || !slices.Contains(healthcode.WorkloadsCodes(), c.Code) {
+			continue
+		}
+
+		lines = slices.Concat(lines, []string{c.Summary}, c.Details)
+		if c.ImpliedBy != healthcode.MemberUnreachable { // k3s can't be checked on a machine that is off
+			lines = append(lines, c.Remedy...)
 		}
 	}
 	return lines
