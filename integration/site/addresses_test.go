@@ -25,7 +25,7 @@ func TestAddresses_ChangeAll(t *testing.T) {
 	}
 	s.PowerOn(hosts...)
 	for _, h := range s.Servers() {
-		h.Until("shimctl status || true", "#change-ip-addresses")
+		h.Until("shimctl status --wide || true", "#change-ip-addresses")
 		h.Run(page.Block("stop k3s"))
 		h.fails(1, "shimctl doctor", "#change-ip-addresses")
 		h.Write("/root/members.yaml", page.File("members:"))

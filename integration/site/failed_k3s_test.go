@@ -68,8 +68,8 @@ func TestWorkloads_LeaveAServerWhoseK3sFails(t *testing.T) {
 
 	// An operator's switchover isn't undone, but reported.
 	s.promote(s.Node1)
-	s.Node1.Until("shimctl status", "APPLICATIONS ARE DOWN", "down: the virtual address is on node1",
-		"shimctl promote node2")
+	s.Node1.Until("shimctl status", "APPLICATIONS ARE DOWN", "shimctl promote node2")
+	s.Node1.Until("shimctl status --wide", "down: the virtual address is on node1")
 	s.promote(s.Node2)
 	s.awaitRecovery("the remedy", time.Now(), limit/3, webPort, tillPort)
 

@@ -97,10 +97,13 @@ func TestWorkloads_PowerSwitchAndCrashes(t *testing.T) {
 		k3s kubectl wait --for=condition=Available deployment/recreated && k3s kubectl uncordon node2
 		k3s kubectl cordon node1`)
 	s.BIOS = bios
-	advice := s.Node2.Start(`until { shimctl status || true; } | grep -C40 'down until node1 is back'; do sleep 1; done`)
+	advice := s.Node2.Start(`until { shimctl status || true; } | grep -C40 'down until node1 is back'; do sleep 1; done
+		echo With --wide:; shimctl status --wide || true`)
 	s.Node1.Reboot("reboot")
-	if text := advice(); strings.Contains(text, "unplug") || !strings.Contains(text, "wait for node1") {
-		t.Errorf("during a planned reboot: %s", text)
+	short, wide, _ := strings.Cut(advice(), "With --wide:")
+	advisesWaiting := strings.Contains(short, "if node1 is restarting, wait") && strings.Contains(wide, "wait for node1")
+	if !advisesWaiting || strings.Contains(short, "node off") || strings.Contains(short+wide, "unplug") {
+		t.Errorf("during a planned reboot: %s\n%s", short, wide)
 	}
 	s.AwaitNodes(s.Node1)
 	s.Node2.Run("k3s kubectl get events --field-selector source=kineshim,reason=ShuttingDown", "node1")
@@ -116,7 +119,7 @@ func (s *shop) switchOnAsAdvised(h *Host) {
 	remedy := "sudo shimctl node on " + h.Name
 	s.awaitAlarm("wrong", healthcode.ServerSwitchedOff, remedy)
 	s.Witness.Until("raftwitness status || true", remedy)
-	s.other(h).Run("shimctl status >/root/status || ! grep 'node replace' /root/status")
+	s.other(h).Run("shimctl status --wide >/root/status || ! grep 'node replace' /root/status")
 	h.SetCable(true)
 	s.other(h).Run(remedy, "is switched on")
 	h.awaitBoot()

@@ -15,7 +15,20 @@ const (
 	recoveryPage = "docs/set-up/recovery.md"
 	// recoveryAfter is the promised wait, and recoveryLimit the promised time until the answer.
 	recoveryAfter, recoveryLimit = 5 * time.Minute, 7 * time.Minute
+	// recoveryStarts is followed by a time of day.
+	recoveryStarts = "wait: recovery starts at "
 )
+
+// pastTimeOfDay returns how long after the nearest such time of day a moment is. The hosts use UTC.
+func (s *Site) pastTimeOfDay(moment time.Time, timeOfDay string) time.Duration {
+	s.t.Helper()
+	const day = 24 * time.Hour
+	clock, err := time.Parse("15:04 UTC", timeOfDay)
+	s.must(err)
+
+	past := moment.Sub(moment.Truncate(day)) - clock.Sub(clock.Truncate(day))
+	return past - past.Round(day)
+}
 
 // optIn follows the manual on node1, which has the claims, until node2 would recover them.
 func (s *Site) optIn(claims ...string) {
@@ -77,11 +90,18 @@ func (s *bank) requireReceipts(h *Host, want string) {
 	s.t.Helper()
 	s.awaitCashiers(h)
 	for _, c := range s.cashiers() {
-		got := h.until(fmt.Sprintf("curl -sSf -m 9 http://%s:%s/cgi-bin/list | uniq | xargs | grep end", h.Address, c.port))
-		if got != want+" end" {
-			s.t.Fatalf("%s has the receipts %q, want %q", c.name, got, want)
-		}
+		s.requireServing(h, c, want)
 	}
+}
+
+// requireServing requires that a cashier runs on a server, and has exactly these receipts.
+func (s *bank) requireServing(h *Host, c *cashier, want string) {
+	s.t.Helper()
+	got := h.until(fmt.Sprintf("curl -sSf -m 9 http://%s:%s/cgi-bin/list | uniq | xargs | grep end", h.Address, c.port))
+	if got != want+" end" {
+		s.t.Fatalf("%s has the receipts %q, want %q", c.name, got, want)
+	}
+	h.until("test $(kubectl get pod -A -l app=" + c.name + " -o jsonpath={..nodeName}) = " + h.Name)
 }
 
 // requireNothingLost requires that node1 keeps its applications after its return.

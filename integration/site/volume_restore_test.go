@@ -167,6 +167,7 @@ func (s *bank) requireRehearsal() {
 	h.Until(`kubectl get nodes --no-headers | grep -c NotReady`, "2")
 	for _, server := range s.Servers() {
 		server.Run("! pgrep 'kubelet|containerd|sqlite3'")
-		server.Run("shimctl wait --for healthy && shimctl status | tee /dev/stderr | { ! grep -i 'disable-agent'; }")
+		server.Run("shimctl wait --for healthy")
+		server.Run("shimctl status --wide | tee /dev/stderr | { ! grep -i 'disable-agent'; }")
 	}
 }

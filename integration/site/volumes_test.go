@@ -132,7 +132,7 @@ func TestVolumes_MoveWithOneWriterAndAGoodCopy(t *testing.T) {
 	time.Sleep(steady)
 	commands := s.timesSwitchedOff()
 	good.SetCable(false)
-	stale.Until("shimctl status || true", "its power is left on")
+	stale.Until("shimctl status --wide || true", "its power is left on")
 	if out, _ := stale.Try("echo no | shimctl node off " + good.Name); !strings.Contains(out, "only good copy") ||
 		s.timesSwitchedOff() > commands {
 		t.Fatal("the only good copy was switched off, or node off doesn't warn of it")

@@ -29,10 +29,15 @@ func TestVolumeRecovery_OfAServerThatNeverReturnsFromTheWindow(t *testing.T) {
 	s.storeReceipt(s.Node1, 1)
 	down := s.loseInReboot(s.Node1, windowIn(page, 0))
 
-	const promise = "default/vault is restored automatically, once its server has been silent for 15 minutes"
-	status := s.Node2.Until("shimctl status || true", promise)
+	status := s.Node2.Until("shimctl status || true", "default/vault: "+recoveryStarts)
+	promise := s.printed(status, "default/vault: "+recoveryStarts+".*")
+	_, promised, _ := strings.Cut(promise, recoveryStarts)
+	// The promise omits the seconds.
+	if early := s.pastTimeOfDay(down.Add(afterReboot), promised); early.Abs() > time.Minute+lastUnitsStop {
+		t.Errorf("the status says %q, but node1 has been down since %v", promise, down)
+	}
 	s.Node2.Run("kubectl get node node1 --no-headers", "SchedulingDisabled")
-	if strings.Contains(status, "is backing up") {
+	if strings.Contains(s.Node2.Run("shimctl status --wide || true"), "is backing up") {
 		t.Error("the status says that a server which is off is backing up")
 	}
 
