@@ -46,7 +46,7 @@ func (h Handler) HandleAll(ctx context.Context, permission *pb.DatabasePermissio
 		if err != nil {
 			settled = false
 		} else if result != (outcome{}) {
-			err = h.record(ctx, r, result) // a quota may forbid Events for good, so that is no reason to hurry
+			err = h.record(ctx, r, result) // a quota may forbid Events permanently, so that is no reason to hurry
 		}
 		if first == nil && err != nil && !errors.Is(err, errLater) {
 			first = fmt.Errorf("handle the Secret %s/%s: %w", r.namespace, r.name, err)

@@ -84,7 +84,7 @@ func (r *request) UnmarshalJSON(text []byte) error {
 }
 
 // problemOf refuses what it doesn't understand: after a typo, the database would have the wrong name or locale
-// for good.
+// permanently.
 func problemOf(s *core.Secret) string {
 	if s.Labels[Label] != "true" {
 		return fmt.Sprintf(`the label %s must be "true": the database's name goes into the annotation %s`,
