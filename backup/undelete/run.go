@@ -122,6 +122,10 @@ func (p *Plan) create(ctx context.Context, it *item, out io.Writer) error {
 	switch err := p.API.Create(ctx, resourceOf(it.Object), object); {
 	case err == nil:
 		fmt.Fprintf(out, "Created %s.\n", it)
+		if !isClaim(it.Object) && !it.wasApplied() { // no later step needs what the server has added
+			it.live = object
+			return nil
+		}
 	case apierrors.IsAlreadyExists(err):
 		fmt.Fprintf(out, "%s has been created meanwhile, and stays as it is. "+
 			"shimctl backup show prints the earlier one.\n", it)
@@ -162,15 +166,16 @@ func isOwn(m metav1.ManagedFieldsEntry) bool {
 	return m.Manager == ownManager && m.Operation == metav1.ManagedFieldsOperationUpdate
 }
 
-func isApplied(m metav1.ManagedFieldsEntry) bool {
-	return m.Operation == metav1.ManagedFieldsOperationApply && m.Subresource == ""
+// wasApplied reports whether a tool has applied the object on the server side, as Helm 4 does.
+func (it *item) wasApplied() bool {
+	return slices.ContainsFunc(it.Stored().GetManagedFields(), func(m metav1.ManagedFieldsEntry) bool {
+		return m.Operation == metav1.ManagedFieldsOperationApply && m.Subresource == ""
+	})
 }
 
-// lacksManagers reports whether we own the fields of an object that a tool had applied on the server
-// side, as Helm 4 does. Its next upgrade would then fail with a conflict.
+// lacksManagers reports whether we own that tool's fields. Its next upgrade would fail with a conflict.
 func (it *item) lacksManagers() bool {
-	return it.ours() && !it.leftOut && slices.ContainsFunc(it.Stored().GetManagedFields(), isApplied) &&
-		slices.ContainsFunc(it.live.GetManagedFields(), isOwn)
+	return it.ours() && !it.leftOut && it.wasApplied() && slices.ContainsFunc(it.live.GetManagedFields(), isOwn)
 }
 
 // restoreManagers completes our own creation, which can't name the fields' managers.
