@@ -74,8 +74,9 @@ func newFixture(t *testing.T) *fixture {
 			Applications: func() []config.Application { return f.current.Applications.Databases },
 		},
 		Settings: &settings.Server{
-			Store: settings.Open(t.TempDir(), "c-1", log), Apply: f.apply, Warnings: func() ([]string, bool) { return nil, false },
-			Name: file.Name, Network: noOtherMembers{}, Check: f.check,
+			Store: settings.Open(t.TempDir(), "c-1", log), Apply: f.apply,
+			Warnings: func() ([]string, bool) { return nil, false },
+			Name:     file.Name, Network: noOtherMembers{}, Check: f.check,
 			Primary: func() (settings.Version, bool) { return settings.Version{Epoch: 1}, true },
 		},
 		File:    func() config.Node { return file },

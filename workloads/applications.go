@@ -106,8 +106,9 @@ func withBackup(v rules.Volume, catalog *Catalog) appstatus.Volume {
 }
 
 func (s standpoint) row(a rules.Application) appstatus.Application {
-	row := appstatus.Application{Name: a.Ref(), Kind: a.Kind, State: appstatus.AppUp, Ready: a.Ready, Wanted: a.Wanted, On: a.On}
-	row.OptedIn = a.OptedIn
+	row := appstatus.Application{
+		Name: a.Ref(), Kind: a.Kind, State: appstatus.AppUp, Ready: a.Ready, Wanted: a.Wanted, On: a.On, OptedIn: a.OptedIn,
+	}
 	switch {
 	case slices.Contains(s.outage.All(), a.Workload):
 		row.State = appstatus.AppDown

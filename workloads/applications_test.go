@@ -121,10 +121,12 @@ func TestManager_OutageLastsWhileNoK3sRuns(t *testing.T) {
 		w.watchReports()
 		w.node2.k3sDown = true
 		w.await("db is down", 2*nodeGracePeriod, func() bool { return w.node2.row(db).State == appstatus.AppDown })
-		w.require("k3s is named", w.node2.condition(healthcode.KubernetesUnreachable, "node2").Summary == "k3s is down on node2.")
+		w.require("k3s is named",
+			w.node2.condition(healthcode.KubernetesUnreachable, "node2").Summary == "k3s is down on node2.")
 		w.node1.k3sDown = true
 		w.run(2 * unchangedFor)
-		w.require("db stays down", w.node1.row(db).State == appstatus.AppDown && w.node1.row(web).State == appstatus.AppUnknown)
+		w.require("db stays down",
+			w.node1.row(db).State == appstatus.AppDown && w.node1.row(web).State == appstatus.AppUnknown)
 		w.node2.k3sDown = false
 		w.await("node1 defers", unchangedFor+startingEvery, func() bool { return !w.node1.reports(healthcode.PodsWaiting) })
 		w.node2.k3sDown = true

@@ -51,7 +51,8 @@ func TestManager_Schedulable(t *testing.T) {
 				change(&c)
 			}
 			got := words.SayOne(standpoint{unschedulable: w.node1.process.manager.whyUnschedulable(&c)}.schedulable())
-			if (got.Status == health.OK) != (tc.remedy == "") || !strings.Contains(strings.Join(got.Remedy, "")+got.Escalation.IfStuck, tc.remedy) {
+			advice := strings.Join(got.Remedy, "") + got.Escalation.IfStuck
+			if (got.Status == health.OK) != (tc.remedy == "") || !strings.Contains(advice, tc.remedy) {
 				w.t.Errorf("%s: %+v", name, got)
 			}
 		}

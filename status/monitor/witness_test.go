@@ -21,7 +21,8 @@ var someWitness = Witness{
 	Disk:         &WitnessDisk{FreeBytes: 1 << 30, FreeInodes: 1000, Inodes: 2000},
 	Voters: []WitnessVoter{
 		{Cluster: "c1", Leader: "a", LeaderHeard: 250 * time.Millisecond, Term: 7, CommitIndex: 41,
-			AppliedIndex: 40, Epoch: 3, Primary: "a", Mode: "paired", Apart: 1, Report: health.Report{health.Fail(healthcode.DiskTrouble, "w", nil)},
+			AppliedIndex: 40, Epoch: 3, Primary: "a", Mode: "paired", Apart: 1,
+			Report:        health.Report{health.Fail(healthcode.DiskTrouble, "w", nil)},
 			AlarmChannels: []AlarmChannel{{Name: "webhooks.0", LastFailure: time.Unix(1500, 0), Failures: 2}}},
 		{Cluster: "c2", Broken: "the log is\ndamaged"},
 	},

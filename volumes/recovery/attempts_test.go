@@ -263,7 +263,8 @@ func TestRecoverer_ReportsWhatIsDoneDuringALargeDownload(t *testing.T) {
 		forecast := byCode[healthcode.VolumeRecoveryUnready]
 		isUnderWay := func(r healthcode.Recovery) bool { return r.Running && r.Percent == 40 }
 		if forecast.Status != health.OK || !slices.ContainsFunc(forecast.Get(healthcode.Recoveries), isUnderWay) {
-			t.Errorf("the forecast is %s, with %+v; want a recovery at 40%%", forecast.Status, forecast.Get(healthcode.Recoveries))
+			t.Errorf("the forecast is %s, with %+v; want a recovery at 40%%",
+				forecast.Status, forecast.Get(healthcode.Recoveries))
 		}
 	})
 }

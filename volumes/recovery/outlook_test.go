@@ -150,7 +150,8 @@ func TestRecovered_KeepsTheLatestInALongList(t *testing.T) {
 		known[v.UID] = volumes.Entry{Source: volumes.Source{Server: "node2"}, Origin: volumes.Origin{At: at, LastAlive: at}}
 	}
 
-	if got := recovered("node2", all, known, facts{}).Params.(observed.RecoveredVolumes).Claims[0]; got.Ref != "shop/data29" {
+	got := recovered("node2", all, known, facts{}).Params.(observed.RecoveredVolumes).Claims[0]
+	if got.Ref != "shop/data29" {
 		t.Errorf("the first claim is %+v, want the latest recovery", got)
 	}
 }

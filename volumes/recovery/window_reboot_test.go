@@ -221,7 +221,8 @@ func TestWindowReboot_IsJudgedAgainAfterTheDownload(t *testing.T) {
 				e.Last.Time = n.renewed
 			}
 			s.verdict = &pb.LossVerdict{Server: "node1", Lost: true, Obstacle: "it was shut down", OnlyStopped: true,
-				LastInstance: "0", SilentMs: healthcode.RecoveryAfterReboot.Milliseconds(), ConfirmedMs: healthcode.RecoveryAfterReboot.Milliseconds()}
+				LastInstance: "0", SilentMs: healthcode.RecoveryAfterReboot.Milliseconds(),
+				ConfirmedMs: healthcode.RecoveryAfterReboot.Milliseconds()}
 			planned := s.candidates()[0]
 
 			c.meanwhile(n, s)

@@ -31,7 +31,8 @@ var update = flag.Bool("update", false, "write docs/reference/metrics.md")
 func full() Sample {
 	return Sample{
 		Node: "a", Version: "v1", Role: "primary", GateOpen: true, EndpointReady: true, Epoch: 3,
-		Primary: "a", Paired: true, Armed: true, Synchronous: true, Report: health.Report{health.Fail(healthcode.DiskTrouble, "a", nil)},
+		Primary: "a", Paired: true, Armed: true, Synchronous: true,
+		Report:     health.Report{health.Fail(healthcode.DiskTrouble, "a", nil)},
 		RaftLeader: true, RaftHasLeader: true, RaftTerm: 7, Lease: 400 * time.Millisecond,
 		PeerHeard: 50 * time.Millisecond, WitnessHeard: 20 * time.Millisecond,
 		Replication:     &Replication{LagBytes: 4096, LagSeconds: 0.25, Streaming: true},
