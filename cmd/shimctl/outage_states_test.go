@@ -9,12 +9,12 @@ import (
 	"time"
 
 	. "kineshim/cmd/shimctl/internal/clitest"
-	"kineshim/status/checks/checkstest"
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
 	"kineshim/internal/health/observed"
 	"kineshim/proto"
 	"kineshim/status/checks"
+	"kineshim/status/checks/checkstest"
 	"kineshim/status/collector"
 	"kineshim/status/healthtest"
 )
