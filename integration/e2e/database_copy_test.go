@@ -67,14 +67,14 @@ func TestDatabaseCopy_ManualGetsOneTableBack(t *testing.T) {
 	standby.run("create shop --dump-every 1m", "", 1, "between 5m")
 	_, application := standby.create("shop --user clerk --dump-every 15m")
 	standby.create("shop")
-	l.run(primary.node, "config show", 0, "dump_every: 15m")
+	l.run(primary.node, "config get", 0, "dump_every: 15m")
 	standby.sql("shop", shopSchema, "")
 	l.run(primary.node, "backup setup --same-disk "+filepath.Join(sharedDir(t), "backup"), 0)
 	l.run(primary.node, "backup now", 0)
 	want := l.state("shop")
 
 	time.Sleep(time.Second) // --at has whole seconds
-	beforeDrop := time.Now().Format(time.RFC3339)
+	beforeDrop := time.Now().Format("2006-01-02T15:04:05")
 	time.Sleep(time.Second)
 	standby.sql("shop", "DROP TABLE orders", "")
 	l.run(primary.node, "backup now", 0)
