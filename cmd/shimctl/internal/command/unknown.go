@@ -21,12 +21,17 @@ func usageError(cmd *cobra.Command, args []string, err error) error {
 	switch {
 	case len(words) == 0:
 		return err
-	case cmd.HasSubCommands() && cmd.Annotations[ExplainsArguments] == "":
+	case cmd.HasSubCommands() && (cmd.Annotations[ExplainsArguments] == "" || resemblesSubcommand(cmd, words[0])):
 		return hint.UnknownCommand(cmd, words)
 	case words[0] == "help":
 		return fmt.Errorf("%w\nFor help: %s --help", err, cmd.CommandPath())
 	}
 	return err
+}
+
+func resemblesSubcommand(cmd *cobra.Command, word string) bool {
+	cmd.SuggestionsMinimumDistance = 2 // cobra sets its default only for its own suggestions
+	return len(cmd.SuggestionsFor(word)) > 0
 }
 
 // wordsAfter returns what follows cmd in args, without flags.
