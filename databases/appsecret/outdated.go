@@ -33,7 +33,8 @@ func ReportOutdated(ctx context.Context, conn grpc.ClientConnInterface, out io.W
 	commands, err := secretUpdates(ctx, conn)
 	if commands != "" {
 		fmt.Fprint(out, "These Secrets have a database's old address, password or sslmode. While k3s is running, "+
-			"update them,\nwhich changes no database. Then restart the pods that use them.\n", commands)
+			"update them,\nwhich changes no database. Then restart the pods that use them. Each command gives the "+
+			"password to that\nnamespace, so run it only for a Secret that you have created.\n", commands)
 	}
 	if err != nil {
 		fmt.Fprintf(out, "Warning: can't check the databases' Secrets: %v\n"+
