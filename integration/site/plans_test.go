@@ -138,9 +138,10 @@ func (s operator) repairK3s(stopped ...*Host) {
 
 	status := s.status(s.Node2)
 	for i, h := range stopped {
-		command := strings.TrimPrefix(s.printed(status, steps[i]+".*"), steps[i])
-		h.fails(3, command, "inactive (dead)")
-		h.Run("systemctl start --no-block k3s")
+		step := strings.TrimPrefix(s.printed(status, steps[i]+".*"), steps[i])
+		check, start, _ := strings.Cut(step, ". If it is stopped: sudo ")
+		h.fails(3, check, "inactive (dead)")
+		h.Run(start)
 	}
 	s.requireRepaired()
 }

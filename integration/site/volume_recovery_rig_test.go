@@ -23,6 +23,7 @@ const (
 func (s *Site) pastTimeOfDay(moment time.Time, timeOfDay string) time.Duration {
 	s.t.Helper()
 	const day = 24 * time.Hour
+	timeOfDay, _, _ = strings.Cut(timeOfDay, ",") // the rest of the plan
 	clock, err := time.Parse("15:04 UTC", timeOfDay)
 	s.must(err)
 

@@ -53,8 +53,8 @@ func reachMember(name string, p observed.Unreachable) []string {
 
 	switch failure.Kind {
 	case dialfailure.Refused: // a firewall's rejection looks the same as a stopped service
-		return []string{fmt.Sprintf("%s. If it is running, make the firewall admit %s without a rate limit",
-			service, failure.Address)}
+		return []string{fmt.Sprintf("%s. If it is stopped, start it. If it is running, make the firewall admit %s "+
+			"without a rate limit", service, failure.Address)}
 	case dialfailure.HandshakeTimeout, dialfailure.NotAuthenticated:
 		return []string{service}
 	case dialfailure.Unresolved:

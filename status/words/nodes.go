@@ -15,7 +15,9 @@ const maxNamed = 6
 
 func someOf(names []string) string { return strings.Join(abridge.List(names, maxNamed), ", ") }
 
-func checkK3s(server string) string { return "check k3s on " + server + ": systemctl status k3s" }
+func checkK3s(server string) string {
+	return "check k3s on " + server + ": systemctl status k3s. If it is stopped: sudo systemctl start k3s"
+}
 
 func awaitK3s(server string) string {
 	return "wait until k3s on " + server + " has started: systemctl status k3s"

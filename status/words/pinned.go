@@ -132,7 +132,7 @@ func (s pinnedServer) recovery(a observed.PinnedApplication) (fate, obstacle str
 	if !start.After(s.Now) {
 		return "wait: the recovery is about to start", ""
 	}
-	return "wait: recovery starts at " + start.Local().Format("15:04 MST"), ""
+	return "wait: recovery starts at " + start.Local().Format("15:04 MST") + ", from the last backup", ""
 }
 
 func addToPlan(plans []healthcode.Plan, application, fate string) []healthcode.Plan {
@@ -180,6 +180,7 @@ func (s pinnedServer) restorePlan(all []observed.PinnedApplication, wholeServer 
 	}
 
 	if s.hasFailed() {
+		plan.Fate += ", or you restore it"
 		plan.Do = steps
 	} else {
 		plan.Fallbacks = steps

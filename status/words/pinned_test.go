@@ -42,7 +42,7 @@ func TestPinnedPods_RecoveryStartsAfterEveryWait(t *testing.T) {
 		p.Stopped, p.HoldOffEnds = c.afterReboot, p.Now.Add(c.holdOff)
 
 		got := sayPinned(p, healthcode.Recovery{Application: "shop/wiki", AfterReboot: c.afterReboot})
-		want := "wait: recovery starts at " + p.Now.Add(c.want).Format("15:04 MST")
+		want := "wait: recovery starts at " + p.Now.Add(c.want).Format("15:04 MST") + ", from the last backup"
 		if fate := got.Get(healthcode.Plans)[0].Fate; fate != want || !got.Waiting {
 			t.Errorf("%s: the fate is %q, and Waiting %v; want %q, and true", name, fate, got.Waiting, want)
 		}
