@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# conda-program.sh NAME[=VERSION] prints the path of a program from conda-forge's package of that
-# name. The program must work without the package's other files.
+# conda-program.sh NAME[=VERSION] [PROGRAM] prints the path of a program from conda-forge's package of
+# that name. PROGRAM defaults to NAME, and must work without the package's other files.
 #
 # It stays in /var/tmp/kineshim-NAME[-VERSION], for the next run.
 set -euo pipefail
@@ -10,9 +10,9 @@ die() {
 	exit 1
 }
 
-(($# == 1)) || die "usage: conda-program.sh NAME[=VERSION]"
+(($# == 1 || $# == 2)) || die "usage: conda-program.sh NAME[=VERSION] [PROGRAM]"
 package=$1
-name=${package%%=*}
+name=${2:-${package%%=*}}
 dir=/var/tmp/kineshim-${package/=/-}
 mkdir -p "$dir"
 [[ -O $dir ]] || die "$dir belongs to another user: delete it"

@@ -10,6 +10,7 @@
 #   applications/  Gitea with git, and pgvector, from conda-forge; Miniflux, from Debian 13
 #   gitea/       an image layer with that Gitea, laid out as its rootless image is
 #   restic-newest  restic from conda-forge, for tests that replace Debian's with it
+#   helm         Helm, from conda-forge
 #   *.recipe     how each directory was created. It is created again when that changes
 #   generation   changes whenever one of the directories is created, which invalidates the saved disks
 #   stages/      the disks that tests have saved
@@ -164,4 +165,6 @@ once applications
 once gitea applications
 restic=$("$(dirname "${BASH_SOURCE[0]}")/newest-restic.sh")
 install --compare "$restic" "$dir/restic-newest"
+helm=$("$(dirname "${BASH_SOURCE[0]}")/conda-program.sh" kubernetes-helm helm)
+install --compare "$helm" "$dir/helm"
 [[ -s $dir/generation ]] || date +%s.%N >"$dir/generation"
