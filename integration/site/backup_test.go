@@ -68,7 +68,7 @@ func (s *Site) mountNAS() {
 func TestBackup_UndoesMistakesAndRecoversOnNewMachines(t *testing.T) {
 	page := ReadPage(t, "docs/set-up/backup.md")
 	applications := ReadSection(t, "docs/set-up/applications.md", "Settings")
-	restore := ReadPage(t, "docs/recover/restore.md", "Restore a volume")
+	restore := ReadPage(t, "docs/recover/restore.md", "Restore a volume", "Get one table back")
 	s := NewFrom(t, K3s)
 	s.Node1.Write("/root/shop.yaml", shopNamespace)
 	s.Node1.Run("k3s kubectl apply -f /root/shop.yaml")

@@ -132,7 +132,7 @@ func (s *Site) startRealApplications(page *Page) []*realApplication {
 }
 
 func TestDatabases_RealApplications(t *testing.T) {
-	page := ReadPage(t, "docs/set-up/applications.md", "Settings")
+	page := ReadPage(t, "docs/set-up/applications.md", "Settings", declareSection)
 	s := New(t, WithPostgres)
 	s.PowerOn(s.Spare)
 	s.InstallPackages()
