@@ -152,7 +152,13 @@ func (n *Node) apart() (reasons map[string]string, kinds map[string]healthcode.E
 	for server, r := range n.refusals {
 		if time.Since(r.at) > refusedFor {
 			delete(n.refusals, server)
-		} else if p, ok := n.voterOf(server); ok {
+			continue
+		}
+
+		// A member that hasn't joined may have an outdated CA, which says nothing about this node.
+		p, isVoter := n.voterOf(server)
+		isExplained := r.kind == healthcode.Disowned && kinds[p.Name] == healthcode.NotJoined
+		if isVoter && !isExplained {
 			reasons[p.Name], kinds[p.Name] = r.why, cmp.Or(r.kind, healthcode.Refused)
 		}
 	}

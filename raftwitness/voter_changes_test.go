@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"kineshim/internal/health/healthcode"
 	"kineshim/internal/record"
 	"kineshim/raftwitness/incarnation"
 	"kineshim/raftwitness/member"
@@ -163,10 +164,22 @@ func TestEnrollment_FromBeforeCARenewalIsExplained(t *testing.T) {
 		why := c.node("b").Status().Apart["a"]
 		return strings.Contains(why, "renewed its certificates since") && strings.Contains(why, remedy)
 	})
-	if why := c.node("a").Status().Apart["b"]; !strings.Contains(why, "it has not joined yet") ||
-		!strings.Contains(why, "it must be re-enrolled: on the primary's machine, run "+remedy) {
-		t.Errorf("the leader says %q", why)
+	requireNotJoined := func(when string) {
+		if why := c.node("a").Status().Apart["b"]; !strings.Contains(why, "it has not joined yet") ||
+			!strings.Contains(why, "it must be re-enrolled: on the primary's machine, run "+remedy) {
+			t.Errorf("%s, a says %q", when, why)
+		}
 	}
+	requireNotJoined("as the leader")
+
+	c.stop("w")
+	testenv.Until(t, "a, without a leader, has met b's CA", func() bool {
+		a := c.node("a")
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		return a.refusals[id.ServerID].kind == healthcode.Disowned
+	})
+	requireNotJoined("without a leader")
 }
 
 // A running witness is replaced. It is disconnected and notified.
