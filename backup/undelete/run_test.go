@@ -341,6 +341,16 @@ func TestRun_Obstacles(t *testing.T) {
 			must(w.t, w.undelete("shop", without...))
 			w.wantStarted("data-db-0=last-data-db-0", "files=")
 		},
+		"a claim was empty at its only attempt at a backup": func(w *world) {
+			isFiles := func(b volumes.Backup) bool { return b.Name == "files" }
+			claim := w.restorer.Backups[slices.IndexFunc(w.restorer.Backups, isFiles)].Claim
+			w.restorer.Backups = slices.DeleteFunc(w.restorer.Backups, isFiles)
+			must(w.t, volumes.Publish(w.t.Context(), w, volumes.Entry{Claim: claim, UnusedAt: w.now}))
+
+			_, without := w.wantStop(w.undelete("shop"), "may have got files since")
+			must(w.t, w.undelete("shop", without...))
+			w.wantStarted("data-db-0=last-data-db-0", "files=")
+		},
 		"the download fails": func(w *world) {
 			w.restorer.Extract = func(context.Context, volumes.Backup, string) error { return errors.New("unreachable") }
 			w.wantStop(w.undelete("shop"), "unreachable")

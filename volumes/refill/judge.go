@@ -135,7 +135,7 @@ func (f Files) withoutBackup(deleted *core.PersistentVolumeClaim, known volumes.
 	case rules.ExcludedFromBackups(deleted.ObjectMeta):
 		return obstacle("it has no backup, because %s excluded it", volumes.BackupAnnotation)
 	case e.Last == nil && !e.UnusedAt.IsZero():
-		return undelete.Verdict{Source: "empty, as it was at " + catalog.Format(e.UnusedAt)}, nil
+		return obstacle("it has no backup: it was empty at %s, but may have got files since", catalog.Format(e.UnusedAt))
 	case !f.At.IsZero():
 		return obstacle("it has no backup up to that time. To list others: sudo shimctl volumes backups %s%s",
 			identify(deleted).Ref(), f.Flags)
