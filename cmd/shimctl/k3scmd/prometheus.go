@@ -31,7 +31,7 @@ objects with another one.
 
 It assumes that all members use this server's http_listen port, and warns of those that it can't
 reach there. A remote witness is left out.`,
-		Example: `  sudo shimctl k3s prometheus kube-prometheus-stack | sudo k3s kubectl apply -n monitoring -f -`,
+		Example: `  sudo sh -c 'shimctl k3s prometheus kube-prometheus-stack | k3s kubectl apply -n monitoring -f -'`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 {
 				return errors.New("give the name of kube-prometheus-stack's release: see helm list --all-namespaces")
