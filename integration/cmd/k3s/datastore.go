@@ -74,8 +74,22 @@ func (s *server) startSQLite() (datastore, error) {
 
 // deleteWAL lets SQLite delete the WAL of a closed database, as it does in k3s 1.37. The kine in this
 // program is newer, and asks SQLite to keep that file.
+//
+// Only the last connection deletes it, and kine's may outlive its stop while they finish a query.
 func deleteWAL(path string) error {
-	db, err := sql.Open("sqlite", path)
+	for began := time.Now(); exists(path + "-wal"); time.Sleep(10 * time.Millisecond) {
+		if time.Since(began) > requestTimeout {
+			return fmt.Errorf("%s is still in use", path)
+		}
+		if err := checkpoint(path); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func checkpoint(path string) error {
+	db, err := sql.Open("sqlite", path+"?_pragma=busy_timeout(5000)")
 	if err != nil {
 		return err
 	}
