@@ -70,7 +70,7 @@ func (p *Primary) checkCopy(ctx context.Context, r *pb.RestoreDatabaseRequest) e
 	all := cfg.Applications.Databases
 	isRepeat := slices.Contains(original.Copies, r.Copy)
 	isListed := slices.ContainsFunc(all, namedOrCopiedAs(r.Copy)) || slices.ContainsFunc(all, ownedBy(r.Copy))
-	if inUse || isListed && !isRepeat {
+	if inUse || (isListed && !isRepeat) {
 		return fmt.Errorf("a database or a user already has the name %s: choose another name", r.Copy)
 	}
 	if len(original.Copies) >= config.MaxCopies && !isRepeat {

@@ -53,7 +53,8 @@ func (n *node) checkDaemon(statusErr error, version string) health.Report {
 
 // asFinding assigns a problem of the running kineshim to a group of checks.
 func asFinding(c health.Condition, serving bool) health.Condition {
-	if c.Code == healthcode.DataDamaged || c.Code == healthcode.MemberExcluded && !serving {
+	isExcludedInOutage := c.Code == healthcode.MemberExcluded && !serving
+	if c.Code == healthcode.DataDamaged || isExcludedInOutage {
 		c.Impact = finding.Broken
 	}
 	if len(c.Remedy) == 0 {

@@ -37,7 +37,8 @@ func (r request) eventName() string { return "kineshim-database." + string(r.uid
 // record writes the Event if its content has changed, or if Kubernetes has expired it.
 func (h Handler) record(ctx context.Context, r request, o outcome) error {
 	old, err := find[core.Event](ctx, h.Admin, events.In(r.namespace), r.eventName())
-	if err != nil || old != nil && o == (outcome{old.Reason, old.Message}) {
+	isRecorded := old != nil && o == outcome{old.Reason, old.Message}
+	if err != nil || isRecorded {
 		return err
 	}
 

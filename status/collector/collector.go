@@ -122,7 +122,7 @@ func subjects(c healthcode.Check, members []Member) (names []string) {
 		return []string{""}
 	}
 	for _, m := range members {
-		if c.Scope == healthcode.EachMember || c.Scope == healthcode.EachServer && m.Server {
+		if c.Scope == healthcode.EachMember || (c.Scope == healthcode.EachServer && m.Server) {
 			names = append(names, m.Name)
 		}
 	}
