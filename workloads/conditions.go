@@ -228,16 +228,13 @@ func (s standpoint) access() health.Condition {
 
 func (s standpoint) nodes() (all []health.Condition) {
 	for _, name := range []string{s.self, s.other} {
-		failIfIn := func(servers []string, code health.Code, params any) health.Condition {
-			if slices.Contains(servers, name) {
-				return health.Fail(code, name, params)
-			}
-			return health.Pass(code, name)
-		}
 		all = append(all,
-			failIfIn(s.notReady, healthcode.NodeNotReady, observed.UnreadyNode{Starting: s.k3sIsStarting(name)}),
-			failIfIn(s.maintenance, healthcode.MaintenanceOn, observed.Maintenance{}),
-			failIfIn(s.lifted, healthcode.MaintenanceLifted, observed.Maintenance{Lifted: true}))
+			health.FailIf(slices.Contains(s.notReady, name), healthcode.NodeNotReady, name,
+				observed.UnreadyNode{Starting: s.k3sIsStarting(name)}),
+			health.FailIf(slices.Contains(s.maintenance, name), healthcode.MaintenanceOn, name,
+				observed.Maintenance{}),
+			health.FailIf(slices.Contains(s.lifted, name), healthcode.MaintenanceLifted, name,
+				observed.Maintenance{Lifted: true}))
 	}
 	return append(all, s.schedulable(), s.address(), s.power(), health.Pass(healthcode.ServerSwitchedOff, s.self))
 }
