@@ -32,7 +32,7 @@ func pinnedPods(c health.Condition, p observed.PinnedPods, r health.Report) heal
 	case lost.Starting:
 		c = untilK3sHasStarted(c, lost.Name)
 	default:
-		c = pinnedServer{p, lost, r}.plan(c)
+		c = pinnedServer{p, lost, appstatus.ForecastsIn(r)}.plan(c)
 	}
 	return withoutPods(c, p.PodOutage).Because(describeBackups(p)...)
 }
@@ -40,8 +40,8 @@ func pinnedPods(c health.Condition, p observed.PinnedPods, r health.Report) heal
 // pinnedServer is the only server that is down.
 type pinnedServer struct {
 	observed.PinnedPods
-	lost   observed.DownServer
-	report health.Report
+	lost      observed.DownServer
+	forecasts appstatus.Forecasts
 }
 
 // hasFailed is false for a machine that answers, or is expected back.
@@ -106,7 +106,7 @@ func (s pinnedServer) plan(c health.Condition) health.Condition {
 //
 // The forecast may be a minute older than the failure, so it counts only if the daemon knows no obstacle.
 func (s pinnedServer) recovery(a observed.PinnedApplication) (fate, obstacle string) {
-	forecast, known := appstatus.RecoveryOf(s.report, a.Name, s.lost.Name)
+	forecast, known := s.forecasts.Of(a.Name, s.lost.Name)
 	switch {
 	case forecast.Running:
 		return fmt.Sprintf("recovering, %d%%", forecast.Percent), ""

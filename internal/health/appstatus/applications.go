@@ -176,6 +176,7 @@ func (a Applications) Under(r health.Report) Applications {
 	}
 	isReporting := func(machine string) bool { return reportsItsPods(r, machine) }
 	plans := Plans(r)
+	forecasts := ForecastsIn(r)
 	affected, _ := DownApplications(r)
 	for i := range a.Rows {
 		row := &a.Rows[i]
@@ -190,14 +191,14 @@ func (a Applications) Under(r health.Report) Applications {
 			row.State = AppUnknown
 		}
 		if row.State == AppUp {
-			row.addRecovery(r)
+			row.addRecovery(r, forecasts)
 			row.qualify(r)
 		} else {
 			*row = Application{Name: row.Name, Kind: row.Kind, State: row.State, Wanted: row.Wanted, On: row.On,
 				Volumes: row.Volumes}
 		}
 		if row.State == AppDown {
-			row.addPlan(r, plans)
+			row.addPlan(plans, forecasts)
 		}
 		if a.Unknown != "" {
 			row.On = nil
@@ -211,9 +212,13 @@ func (a Applications) Under(r health.Report) Applications {
 // after its k3s has stopped, and through a quick reboot, which only that server can tell.
 func reportsItsPods(r health.Report, machine string) bool {
 	k3s := r.Get(healthcode.KubernetesUnreachable, machine)
-	agent := k3s.Impact == ""
-	return agent || k3s.Unsupported || k3s.Status == health.OK && !r.Get(healthcode.NodeUnschedulable, machine).Waiting &&
-		!r.Get(healthcode.NodeNotReady, machine).Fails()
+	if isAgent := k3s.Impact == ""; isAgent || k3s.Unsupported {
+		return true
+	}
+
+	isReturning := r.Get(healthcode.NodeUnschedulable, machine).Waiting
+	isUnready := r.Get(healthcode.NodeNotReady, machine).Fails()
+	return k3s.Status == health.OK && !isReturning && !isUnready
 }
 
 // qualify withdraws a forecast that depends on something that fails.

@@ -60,13 +60,13 @@ func rank(p healthcode.Plan) int {
 func HasPlan(c health.Condition) bool { return c.Fails() && len(c.Applications) > 0 }
 
 // addPlan completes the row of an application that is down.
-func (a *Application) addPlan(r health.Report, plans []healthcode.Plan) {
+func (a *Application) addPlan(plans []healthcode.Plan, forecasts Forecasts) {
 	for _, p := range plans {
 		if slices.Contains(p.Applications, a.Name) {
 			a.Plan, a.Do = p.Fate, p.Alone[a.Name]
 		}
 	}
-	if recovery, _ := RecoveryOf(r, a.Name); recovery.Obstacle != "" {
+	if recovery, _ := forecasts.Of(a.Name); recovery.Obstacle != "" {
 		a.Why = []string{"no automatic recovery: " + recovery.Obstacle}
 	}
 }

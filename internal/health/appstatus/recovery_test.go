@@ -12,6 +12,8 @@ func forecastOf(all []healthcode.Recovery) health.Report {
 	return health.Report{health.Pass(healthcode.VolumeRecoveryUnready, "node2").With(healthcode.Recoveries, all)}
 }
 
+func addRecovery(a *Application, r health.Report) { a.addRecovery(r, ForecastsIn(r)) }
+
 var forecastOfNode2 = forecastOf([]healthcode.Recovery{
 	{Application: "shop/wiki"}, {Application: "shop/till", Obstacle: "too old"},
 })
@@ -21,7 +23,7 @@ func TestApplication_RecoversOnlyByTheOtherServersForecast(t *testing.T) {
 		{"shop/wiki", "node1", Recovers}, {"shop/wiki", "node2", StaysDown}, {"shop/till", "node1", StaysDown},
 	} {
 		a := Application{Name: c.name, On: []string{c.on}, IfFails: StaysDown}
-		if a.addRecovery(forecastOfNode2); a.IfFails != c.want {
+		if addRecovery(&a, forecastOfNode2); a.IfFails != c.want {
 			t.Errorf("%s on %s %s, want: %s", c.name, c.on, a.IfFails, c.want)
 		}
 	}
@@ -29,7 +31,7 @@ func TestApplication_RecoversOnlyByTheOtherServersForecast(t *testing.T) {
 
 func TestApplication_RecoversInSpiteOfARemark(t *testing.T) {
 	a := Application{Name: "shop/wiki", On: []string{"node1"}, IfFails: StaysDown}
-	a.addRecovery(forecastOf([]healthcode.Recovery{{Application: a.Name, Remark: "it is odd"}}))
+	addRecovery(&a, forecastOf([]healthcode.Recovery{{Application: a.Name, Remark: "it is odd"}}))
 
 	if a.IfFails != Recovers || !slices.Contains(a.Why, "after a recovery: it is odd") {
 		t.Errorf("got %+v, want a recovery with the remark", a)
@@ -38,7 +40,7 @@ func TestApplication_RecoversInSpiteOfARemark(t *testing.T) {
 
 func TestApplication_NamesWhyTheWholeForecastFails(t *testing.T) {
 	a := Application{Name: "shop/wiki", On: []string{"node1"}, IfFails: StaysDown, OptedIn: true}
-	a.addRecovery(health.Report{
+	addRecovery(&a, health.Report{
 		health.Fail(healthcode.VolumeRecoveryUnready, "node1", nil).Say("unready").Because("its own problem"),
 		health.Fail(healthcode.VolumeRecoveryUnready, "node2", nil).Say("unready").Because("no Node"),
 	})
