@@ -30,11 +30,15 @@ func ReportOutdated(ctx context.Context, conn grpc.ClientConnInterface, out io.W
 	ctx, cancel := context.WithTimeout(ctx, secretsTimeout)
 	defer cancel()
 
-	commands, err := secretUpdates(ctx, conn)
-	if commands != "" {
+	var found outdated
+	err := found.search(ctx, conn)
+	if found.commands != "" {
 		fmt.Fprint(out, "These Secrets have a database's old address, password or sslmode. While k3s is running, "+
-			"update them,\nwhich changes no database. Then restart the pods that use them. Each command gives the "+
-			"password to that\nnamespace, so run it only for a Secret that you have created.\n", commands)
+			"update them,\nwhich changes no database. Then restart the pods that use them.\n", found.commands)
+	}
+	if found.unproven != "" {
+		fmt.Fprint(out, "These Secrets name a database, but may lack its password, and there is no record that root "+
+			"wrote them.\nEither they are from before 0.8.0, or someone else has created them.\n", found.unproven)
 	}
 	if err != nil {
 		fmt.Fprintf(out, "Warning: can't check the databases' Secrets: %v\n"+
@@ -42,21 +46,28 @@ func ReportOutdated(ctx context.Context, conn grpc.ClientConnInterface, out io.W
 	}
 }
 
-func secretUpdates(ctx context.Context, conn grpc.ClientConnInterface) (commands string, err error) {
+// outdated has a line for each Secret that differs from its database's login.
+type outdated struct {
+	commands string
+	// unproven names those that get no command, because it could give the password to a stranger.
+	unproven string
+}
+
+func (o *outdated) search(ctx context.Context, conn grpc.ClientConnInterface) error {
 	api := proto.NewDatabasesClient(conn)
 	databases, err := api.List(ctx, &proto.ListDatabasesRequest{})
 	if err != nil || len(databases.Databases) == 0 {
-		return "", err
+		return err
 	}
 
 	virtual, err := virtualAddresses(ctx, conn)
 	if err != nil {
-		return "", err
+		return err
 	}
 
 	all, err := readSecrets(ctx, conn)
 	if err != nil {
-		return "", err
+		return err
 	}
 
 	for _, s := range all {
@@ -71,23 +82,39 @@ func secretUpdates(ctx context.Context, conn grpc.ClientConnInterface) (commands
 		if inOtherNamespace || s.Annotations[RequestAnnotation] != "" {
 			continue
 		}
-		target := d.Name
-		if d.Namespace != "" {
-			target += " --namespace " + d.Namespace
-		}
 
 		login, err := api.Login(ctx, &proto.DatabaseRequest{Name: d.Name})
 		if err != nil {
-			return commands, err
+			return err
 		}
 
 		// Login has no password if only a hash is stored.
-		oldPassword := len(login.Password) > 0 && !bytes.Equal(s.Data["password"], login.Password)
-		if oldPassword || hasOldAddress(s, login, virtual) || hasOldSSLMode(s, login) {
-			commands += fmt.Sprintf("  sudo shimctl database create %s --secret %s/%s\n", target, s.Namespace, s.Name)
+		canCompare := len(login.Password) > 0
+		hasPassword := canCompare && bytes.Equal(s.Data["password"], login.Password)
+		hasOldPassword := canCompare && !hasPassword
+		if !hasOldPassword && !hasOldAddress(s, login, virtual) && !hasOldSSLMode(s, login) {
+			continue
+		}
+
+		recorded, err := isRecorded(ctx, etcdserverpb.NewKVClient(conn), &s, d.Name)
+		if err != nil {
+			return err
+		}
+		if recorded || hasPassword {
+			o.commands += updateCommand(s, d)
+		} else {
+			o.unproven += fmt.Sprintf("  %s/%s, for %s\n", s.Namespace, s.Name, d.Name)
 		}
 	}
-	return commands, nil
+	return nil
+}
+
+func updateCommand(s core.Secret, d *proto.DatabaseInfo) string {
+	target := d.Name
+	if d.Namespace != "" {
+		target += " --namespace " + d.Namespace
+	}
+	return fmt.Sprintf("  sudo shimctl database create %s --secret %s/%s\n", target, s.Namespace, s.Name)
 }
 
 func hasOldAddress(s core.Secret, login *proto.DatabaseLogin, virtual map[string]bool) bool {

@@ -43,6 +43,7 @@ type Secret struct {
 
 	namespace, name string
 	admin           *kube.Client
+	kv              etcdserverpb.KVClient
 	// version is the resourceVersion that Prepare has seen; "": the Secret didn't exist.
 	version string
 }
@@ -62,7 +63,8 @@ func (s *Secret) Set(value string) error {
 
 // Prepare connects to Kubernetes, and checks that the Secret may be written for the database.
 func (s *Secret) Prepare(ctx context.Context, conn grpc.ClientConnInterface, database string) (err error) {
-	if s.admin, _, err = setup.Admin(ctx, etcdserverpb.NewKVClient(conn), s.Kubeconfig); err != nil {
+	s.kv = etcdserverpb.NewKVClient(conn)
+	if s.admin, _, err = setup.Admin(ctx, s.kv, s.Kubeconfig); err != nil {
 		return err
 	}
 	_, err = kube.Get[core.Namespace](ctx, s.admin, namespaces, s.namespace)
@@ -89,6 +91,18 @@ func (s *Secret) Write(ctx context.Context, login *proto.DatabaseLogin) error {
 	if len(login.Password) == 0 {
 		return ErrOnlyVerifier
 	}
+	if err := s.store(ctx, login); err != nil {
+		return err
+	}
+
+	written, err := kube.Get[core.Secret](ctx, s.admin, secrets.In(s.namespace), s.name)
+	if err != nil {
+		return err
+	}
+	return record(ctx, s.kv, written, login.Name)
+}
+
+func (s *Secret) store(ctx context.Context, login *proto.DatabaseLogin) error {
 	object := core.Secret{
 		Name: s.name, ResourceVersion: s.version, Annotations: map[string]string{Annotation: login.Name},
 		Type: core.SecretTypeBasicAuth, StringData: Credentials(login),

@@ -37,6 +37,7 @@ func TestList_NamesSecretsFromBeforeAChangeOfPlainText(t *testing.T) {
 		{"?sslmode=disable", false, false}, {"", false, true},
 	} {
 		f := fakeDatabases{login: &proto.DatabaseLogin{AutomaticTls: c.automatic}}
+		f.store.Set(recordKey, "wiki ")
 		secret := k3stest.Object(metadata, k3stest.Pair(2, "uri", "postgresql://192.0.2.50/wiki"+c.query))
 		f.store.Set("/registry/secrets/web/db", string(secret))
 
