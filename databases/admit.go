@@ -83,9 +83,12 @@ func (p *Primary) admitNew(ctx context.Context, apps config.Applications, r *pb.
 		return err
 	}
 	all := apps.Databases
-	if inUse || slices.ContainsFunc(all, namedOrCopiedAs(r.Name)) || slices.ContainsFunc(all, ownedBy(r.Name)) {
+	if slices.ContainsFunc(all, named(r.Name)) {
 		return refuse("the name %s is taken: choose another one. Only if that database is meant for this namespace, "+
 			"root can hand it over with shimctl database create %[1]s --namespace %s", r.Name, r.Namespace)
+	}
+	if inUse || slices.ContainsFunc(all, namedOrCopiedAs(r.Name)) || slices.ContainsFunc(all, ownedBy(r.Name)) {
+		return refuse("the name %s is taken: choose another one", r.Name)
 	}
 
 	if err := checkLimits(apps, r.Namespace); err != nil {
