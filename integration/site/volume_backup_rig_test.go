@@ -273,7 +273,7 @@ func (s *bank) restore(h *Host, command string) {
 }
 
 // printed returns the commands in a text that match a pattern, as a script.
-func (s *bank) printed(text, pattern string) string {
+func (s *Site) printed(text, pattern string) string {
 	s.t.Helper()
 	commands := regexp.MustCompile(pattern).FindAllString(text, -1)
 	if len(commands) == 0 {

@@ -75,4 +75,5 @@ var coreOfSite = []string{
 	"TestVolumeMove_SurvivesKillsAndAFailover",
 	"TestVolumeRecovery_OfAServerThatIsOnlyCutOff",
 	"TestUpdates_WindowNeedsNobody",
+	"TestChart_IsDeclaredUndoneAndRecovered",
 }
