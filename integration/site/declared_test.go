@@ -105,9 +105,10 @@ func (s *declaration) declareOnNewMachines() {
 	s.handOutKubeconfig()
 	s.Witness.Until(s.wiki.sql("TABLE pages"), "4711")
 
+	s.redeclare()
+
 	coveted := s.covet("late")
 	late := s.declare("late", "late", "")
-	s.redeclare()
 	s.requireRefused(coveted)
 	s.awaitEvent(late, "DatabaseReady")
 	s.Witness.Run(late.sql("TABLE pages"), "815")
