@@ -9,6 +9,7 @@ import (
 	"kineshim/internal/health/healthcode"
 	"kineshim/internal/health/observed"
 	"kineshim/internal/timers"
+	"kineshim/internal/walpace"
 	"kineshim/postgres/replication"
 )
 
@@ -84,7 +85,7 @@ func (p *pacer) run(ctx context.Context) error {
 func (p *pacer) note(b replication.Backlog) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	large := b.Bytes > replication.MaxBacklog
+	large := b.Bytes > walpace.MaxBacklog
 	switch p.last = b; {
 	case !large:
 		p.largeSince = time.Time{}

@@ -63,7 +63,7 @@ func TestDefragment_ShrinksFilesDuringWrites(t *testing.T) {
 			last := fragmented(t, s, c.rows, c.keepOne, c.sizes...)
 			before, content := tableBytes(t, admin), contentUpto(t, admin, last)
 			id, peak := last, before
-			err := s.Defragment(t.Context(), LinkPace, func(_ context.Context, transaction func() error) error {
+			err := s.Defragment(t.Context(), fullSpeed, func(_ context.Context, transaction func() error) error {
 				err := transaction()
 				id++ // a compaction updates the compact row, which has to move too
 				write(t, s, Batch{Rows: []Row{created(id)}, Compact: id, CompactRevision: id})
@@ -95,14 +95,14 @@ func TestDefragment_InterruptedChangesNothing(t *testing.T) {
 	last := fragmented(t, s, 30, 2, 400_000)
 	before, content := tableBytes(t, admin), contentUpto(t, admin, last)
 	stop := errors.New("stop")
-	err := s.Defragment(t.Context(), LinkPace, func(_ context.Context, transaction func() error) error {
+	err := s.Defragment(t.Context(), fullSpeed, func(_ context.Context, transaction func() error) error {
 		return errors.Join(transaction(), stop)
 	})
 	if !errors.Is(err, stop) || contentUpto(t, admin, last) != content {
 		t.Fatalf("the rows have changed, or: %v", err)
 	}
 	s = reopen(t, s, server, database)
-	if err := s.Defragment(t.Context(), LinkPace, alone); err != nil || tableBytes(t, admin) > before*3/4 {
+	if err := s.Defragment(t.Context(), fullSpeed, alone); err != nil || tableBytes(t, admin) > before*3/4 {
 		t.Errorf("%d bytes are left of %d: %v", tableBytes(t, admin), before, err)
 	}
 }

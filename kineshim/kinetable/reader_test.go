@@ -147,7 +147,7 @@ func TestReader_CorrectDuringWritesCompactionAndVacuum(t *testing.T) {
 				a.sweep()
 			}
 			if n%10 == 0 {
-				if err := a.s.Defragment(t.Context(), LinkPace, alone); err != nil {
+				if err := a.s.Defragment(t.Context(), fullSpeed, alone); err != nil {
 					t.Error(err)
 				}
 			}
@@ -206,7 +206,7 @@ func (a *tableWriter) canceledByReplay(r *Reader, standby *pgx.Conn) {
 	a.write(5, 40)
 	a.compact(0)
 	a.sweep()
-	if err := errors.Join(a.s.Defragment(a.t.Context(), LinkPace, alone), <-done); err != nil {
+	if err := errors.Join(a.s.Defragment(a.t.Context(), fullSpeed, alone), <-done); err != nil {
 		a.t.Error(err)
 	}
 }

@@ -58,7 +58,9 @@ func TestTidy_RebuildsIndexDuringWrites(t *testing.T) {
 	tidied := make(chan error, 1)
 	go func() {
 		tidied <- s.helpers.With(t.Context(),
-			func(ctx context.Context, conn *pgx.Conn) error { return maintenance.Tidy(ctx, conn, 1<<20, s.log) })
+			func(ctx context.Context, conn *pgx.Conn) error {
+				return maintenance.Tidy(ctx, conn, s.vacuumAt(fullSpeed), 1<<20, s.log)
+			})
 	}()
 	var err error
 	id := int64(rows) + 1
@@ -88,7 +90,7 @@ func TestTidy_SkipsSmallIndex(t *testing.T) {
 	s := newStore(t)
 	load(t, s)
 	before := indexFile(t, s)
-	if err := s.Tidy(t.Context()); err != nil {
+	if err := s.Tidy(t.Context(), fullSpeed); err != nil {
 		t.Fatal(err)
 	}
 	if after := indexFile(t, s); after != before {

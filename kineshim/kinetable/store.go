@@ -146,7 +146,6 @@ func open(ctx context.Context, c Config) (*Store, error) {
 	}
 	s.helpers = connpool.New(session.config, helpers, s.Why, s.checkWriter, map[string]string{
 		"synchronous_commit": "off", "max_parallel_maintenance_workers": "0", // leave the other cores to k3s
-		"vacuum_cost_delay": schema.VacuumDelayMS,
 	}, nil)
 	return s, nil
 }

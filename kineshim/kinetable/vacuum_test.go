@@ -1,11 +1,11 @@
 package kinetable
 
 import (
-	"context"
 	"slices"
+	"strings"
 	"testing"
 
-	"github.com/jackc/pgx/v5"
+	"kineshim/internal/walpace"
 )
 
 func TestVacuum_ReplacesOnlyFormerDefaults(t *testing.T) {
@@ -14,7 +14,7 @@ func TestVacuum_ReplacesOnlyFormerDefaults(t *testing.T) {
 	oldTable(t, owner, "BIGSERIAL", "BIGINT", "text")
 	run(t, owner, `ALTER TABLE kine SET (autovacuum_vacuum_insert_threshold = 50000,
 		toast.autovacuum_vacuum_insert_threshold = 50000, autovacuum_analyze_threshold = 77)`)
-	if err := openStore(t, pg, database).Vacuum(t.Context(), LinkPace); err != nil {
+	if err := openStore(t, pg, database).Vacuum(t.Context(), fullSpeed); err != nil {
 		t.Fatal(err)
 	}
 	got := one[[]string](t, owner, `SELECT array_agg(c.relkind::text || ' ' || option)
@@ -30,22 +30,17 @@ func TestVacuum_ReplacesOnlyFormerDefaults(t *testing.T) {
 	}
 }
 
-func TestVacuumPace_NeverSlowerThanTheServer(t *testing.T) {
+// fullSpeed is the pace of these tests, which have no standby.
+var fullSpeed = walpace.Fixed(walpace.Fastest)
+
+func TestVacuum_HasThePacesRate(t *testing.T) {
 	pg, database := testDatabase(t)
 	run(t, plainSession(t, pg, database), "ALTER DATABASE "+database+" SET vacuum_cost_page_dirty = 50")
-	s := openStore(t, pg, database)
 
-	for _, c := range []struct {
-		pace VacuumPace
-		want string
-	}{{CatchUpPace, "20 1ms"}, {LinkPace, "50 1ms"}, {FullDiskPace, "50 1ms"}} {
-		var got string
-		err := s.atPace(t.Context(), c.pace, func(ctx context.Context, conn *pgx.Conn) error {
-			return conn.QueryRow(ctx,
-				"SELECT current_setting('vacuum_cost_page_dirty') || ' ' || current_setting('vacuum_cost_delay')").Scan(&got)
-		})
-		if err != nil || got != c.want {
-			t.Errorf("cost and delay at pace %d = %q, %v; want %q", c.pace, got, err, c.want)
-		}
+	err := openStore(t, pg, database).vacuumAt(walpace.Fixed(8))(t.Context(), `DO $$ BEGIN RAISE '% % %',
+		current_setting('vacuum_cost_page_dirty'), current_setting('vacuum_cost_limit'),
+		current_setting('vacuum_cost_delay'); END $$`)
+	if want := "200 200 1ms"; err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("the session reports %v; want %s, which is a page for each millisecond", err, want)
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"kineshim/internal/fsutil"
 	"kineshim/internal/process/memory"
+	"kineshim/internal/walpace"
 	"kineshim/kineshim/engine"
 	"kineshim/kineshim/lease"
 	"kineshim/kineshim/native/keyspace"
@@ -54,9 +55,8 @@ type Config struct {
 	// Suspect receives errors that may mean damage, and a damage.Finding if a second read has confirmed
 	// it. It must not block. Nil ignores them.
 	Suspect func(error)
-	// PaceWAL delays the next step of a snapshot or a restore while the standby lags. It must return
-	// within seconds. Nil never delays.
-	PaceWAL func(context.Context)
+	// Backlog paces vacuums, snapshots and restores. Nil means that there is no standby.
+	Backlog walpace.Backlog
 	// Measures receives durations and sizes, for metrics.
 	Measures Measures
 
@@ -85,8 +85,8 @@ func (c *Config) SetDefaults() {
 	if c.Suspect == nil {
 		c.Suspect = func(error) {}
 	}
-	if c.PaceWAL == nil {
-		c.PaceWAL = func(context.Context) {}
+	if c.Backlog == nil {
+		c.Backlog = walpace.None
 	}
 	if c.spaceOf == nil {
 		c.spaceOf = fsutil.SpaceOf

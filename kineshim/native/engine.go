@@ -204,7 +204,7 @@ func (e *Engine) assemble(serves func() bool) {
 	e.Control = access.New(k, e.Seq, e.Failure)
 	e.Compactor = compaction.New(compaction.Config{
 		Keys: k, Store: e.store, Seq: e.Seq, Space: e.space, Failure: e.Failure, Log: e.log,
-		Retention: c.Retention, Batch: c.CompactionBatch, MaxOldRows: memory.Here().OldRows,
+		Retention: c.Retention, Batch: c.CompactionBatch, MaxOldRows: memory.Here().OldRows, Backlog: c.Backlog,
 		MemoryTight: func() bool { return e.Quota.Usage().NearLimit }, Defragmented: sizes.Forget,
 	})
 	e.Service = maintenance.New(maintenance.Config{
@@ -213,7 +213,7 @@ func (e *Engine) assemble(serves func() bool) {
 	e.Directory = &membership.Directory{Cluster: c.Cluster, Keys: k, Failure: e.Failure}
 	e.Manager = snapshots.New(snapshots.Config{
 		Keys: k, Store: e.store, Seq: e.Seq, Space: e.space, Clock: e.clock, Failure: e.Failure, Log: e.log,
-		Cluster: c.Cluster, Compactor: e.Compactor, Quota: e.Quota, PaceWAL: c.PaceWAL,
+		Cluster: c.Cluster, Compactor: e.Compactor, Quota: e.Quota, PaceWAL: c.Backlog.Wait,
 	})
 }
 

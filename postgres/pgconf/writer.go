@@ -130,7 +130,7 @@ var defaultSettings = [][2]string{
 	{"min_wal_size", "384MB"},
 	// The kernel then merges the writes of a page that changes several times in a row.
 	{"bgwriter_flush_after", "0"},
-	// Each page that a vacuum changes may go into the WAL, ahead of clients' commits. At the cost of a
+	// Each page that autovacuum changes may go into the WAL, ahead of clients' commits. At the cost of a
 	// whole vacuum_cost_limit, it is followed by a delay. That allows 8 MB/s in kine's table, whose delay
 	// is 1 ms, and 4 MB/s in all others together, for a link of 100 Mbit/s.
 	{"vacuum_cost_page_dirty", "200"},

@@ -3,22 +3,16 @@ package replication
 import (
 	"context"
 	"strconv"
-	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"kineshim/internal/timers"
+	"kineshim/internal/walpace"
 	"kineshim/postgres"
 	"kineshim/postgres/pgsession"
 )
 
-const (
-	// MaxBacklog is the WAL that the standby may lack before bulk writers are slowed down. It takes 0.2 s at
-	// 100 Mbit/s, and every commit queues behind it.
-	MaxBacklog = 2 << 20
-	// backlogPoll is the time between two measurements of PaceWAL, and backlogPatience its limit.
-	backlogPoll, backlogPatience = 25 * time.Millisecond, 2 * time.Second
-)
+// flushBacklog is the WAL that the standby may lack before it is worth a look. Unless it is flushed, it isn't sent.
+const flushBacklog = walpace.MaxBacklog / 2
 
 // Backlog is the WAL that a streaming standby has yet to store.
 type Backlog struct {
@@ -48,16 +42,21 @@ const backlogQuery = `SELECT json_build_object(
 			AND datname NOT IN ('postgres', '` + postgres.Database + `') ORDER BY xact_start LIMIT 1))
 	FROM pg_stat_replication`
 
-// laggingQuery returns the replication clients that lack more than MaxBacklog. It calls the function behind
+// laggingQuery returns the replication clients that lack more than flushBacklog. It calls the function behind
 // pg_stat_replication, because the view's join with all sessions costs more than the rest of the query.
 var laggingQuery = `SELECT pid FROM pg_stat_get_wal_senders()
-	WHERE pg_current_wal_lsn() - flush_lsn > ` + strconv.Itoa(MaxBacklog)
+	WHERE pg_current_wal_lsn() - flush_lsn > ` + strconv.Itoa(flushBacklog)
+
+// wakeWALWriter is an empty transaction with an asynchronous commit, which the WAL writer then flushes.
+const wakeWALWriter = `SELECT set_config('synchronous_commit', 'off', true), pg_current_xact_id()
+	WHERE pg_current_wal_lsn() - pg_current_wal_flush_lsn() > 0`
 
 // laggingStatement is the name of laggingQuery in a session, and the key that marks it as prepared there.
 const laggingStatement = "lagging"
 
 // Backlog measures how far the standby is behind this primary. While no replication client lacks more than
-// MaxBacklog, it returns the zero Backlog, and is cheap enough to be called many times a second.
+// flushBacklog, it returns the zero Backlog, and is cheap enough to be called many times a second.
+// Otherwise it also has the WAL flushed, which a long transaction may leave undone for seconds.
 func (pr *Primary) Backlog(ctx context.Context) (b Backlog, err error) {
 	err = pr.process.WithSession(ctx, func(conn *pgconn.PgConn) error {
 		lags, err := anyClientLags(ctx, conn)
@@ -65,6 +64,9 @@ func (pr *Primary) Backlog(ctx context.Context) (b Backlog, err error) {
 			return err
 		}
 
+		if err := pgsession.Execute(ctx, conn, wakeWALWriter); err != nil {
+			return err
+		}
 		_, err = pgsession.QueryJSON(ctx, conn, backlogQuery, &b)
 		return err
 	})
@@ -84,18 +86,14 @@ func anyClientLags(ctx context.Context, conn *pgconn.PgConn) (bool, error) {
 	return len(result.Rows) > 0, result.Err
 }
 
-// PaceWAL delays the next step of bulk work while commits would queue behind more than MaxBacklog.
-// Bulk reads need it too, because setting a hint bit can log the whole page. It doesn't wait if the
-// backlog is unknown, or for longer than backlogPatience, so the work always makes progress.
-func (pr *Primary) PaceWAL(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, backlogPatience)
-	defer cancel()
-
-	for {
-		b, err := pr.Backlog(ctx)
-		delaysCommits := err == nil && !b.Solo && b.Bytes > MaxBacklog
-		if !delaysCommits || !timers.Sleep(ctx, backlogPoll) {
-			return
-		}
+// CommitBacklog is a walpace.Backlog.
+func (pr *Primary) CommitBacklog(ctx context.Context) int64 {
+	b, err := pr.Backlog(ctx)
+	if err != nil || b.Solo {
+		return 0
 	}
+	return b.Bytes
 }
+
+// PaceWAL is walpace.Backlog.Wait for this server.
+func (pr *Primary) PaceWAL(ctx context.Context) { walpace.Backlog(pr.CommitBacklog).Wait(ctx) }

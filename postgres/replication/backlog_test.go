@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"kineshim/internal/walpace"
 	. "kineshim/postgres/pgfixture"
 	"kineshim/postgres/pgsession"
 	"kineshim/postgres/replication"
@@ -64,7 +65,7 @@ func TestBacklog_FollowsAStalledStandby(t *testing.T) {
 		t.Helper()
 		got := mustBacklog(ctx, a)
 		namesWriter := got.Writer != nil && *got.Writer == want
-		if got.Bytes <= replication.MaxBacklog || got.Solo != solo || !namesWriter {
+		if got.Bytes <= walpace.MaxBacklog || got.Solo != solo || !namesWriter {
 			t.Errorf("%s: Backlog() = %+v, %+v; want a lag, Solo %v, %+v", when, got, got.Writer, solo, want)
 		}
 	}
@@ -80,4 +81,18 @@ func TestBacklog_FollowsAStalledStandby(t *testing.T) {
 
 	thaw()
 	testenv.Until(t, "the standby has caught up", func() bool { return mustBacklog(ctx, a) == replication.Backlog{} })
+}
+
+func TestBacklog_HasAnOpenTransactionFlushed(t *testing.T) {
+	ctx := Context(t)
+	a, _ := Pair(t, ctx, WithSettings(map[string]string{"wal_writer_delay": "10s"}))
+	writer := openWriter(ctx, a)
+
+	const load = `INSERT INTO t SELECT repeat('x', 1000) FROM generate_series(1, 4000)`
+	Check(t, "write", pgsession.Execute(ctx, writer, load))
+	a.PaceWAL(ctx)
+
+	if got := a.CommitBacklog(ctx); got > walpace.MaxBacklog {
+		t.Errorf("the standby still lacks %d bytes after PaceWAL", got)
+	}
 }

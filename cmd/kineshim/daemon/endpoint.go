@@ -143,7 +143,7 @@ func (n *node) newReplica() *replica.Replica {
 			AskPrimary: func(ctx context.Context, r *etcdserverpb.RangeRequest) (*etcdserverpb.RangeResponse, error) {
 				return n.endpoint.AskPrimary(ctx, r)
 			},
-			Suspect: n.agent.Suspect, Measures: n.observed.Measures(), PaceWAL: n.pg.PaceWAL,
+			Suspect: n.agent.Suspect, Measures: n.observed.Measures(), Backlog: n.pg.CommitBacklog,
 		},
 		DSN: n.pg.KineDSN(n.cfg.Postgres.SocketDir), StandbyLife: n.agent.StandbyLife, Log: n.log,
 		Primary: func() (string, <-chan struct{}) {

@@ -66,27 +66,28 @@ type Step func(ctx context.Context, transaction func() error) error
 
 // Defragment returns the space of deleted rows to the file system, on the standby too, while the
 // table stays in use. It changes conn's settings.
-func Defragment(ctx context.Context, conn *pgx.Conn, step Step, log *slog.Logger) error {
+func Defragment(ctx context.Context, conn *pgx.Conn, vacuum Vacuum, step Step, log *slog.Logger) error {
 	// Reads by ID or page must not scan the table, whatever the statistics say.
 	if _, err := conn.Exec(ctx, "SET enable_seqscan = off"); err != nil {
 		return err
 	}
-	d := defragmenter{conn: conn, step: step}
+	d := defragmenter{conn: conn, paced: vacuum, step: step}
 	if err := d.run(ctx); err != nil {
 		return err
 	}
-	if _, err := conn.Exec(ctx, "VACUUM kineshim_lease"); err != nil {
+	if err := vacuum(ctx, "VACUUM kineshim_lease"); err != nil {
 		return err
 	}
-	if _, err := conn.Exec(ctx, "ANALYZE kine (id)"); err != nil { // Tidy needs the number of rows
+	if err := vacuum(ctx, "ANALYZE kine (id)"); err != nil { // Tidy needs the number of rows
 		return err
 	}
-	return Tidy(ctx, conn, MinGainBytes, log)
+	return Tidy(ctx, conn, vacuum, MinGainBytes, log)
 }
 
 type defragmenter struct {
-	conn *pgx.Conn
-	step Step
+	conn  *pgx.Conn
+	paced Vacuum
+	step  Step
 	// These are as of the last call of measure.
 	heapBytes, toastBytes, toastChunks, pageBytes int64
 }
@@ -119,7 +120,7 @@ func worthMoving(gain, size int64) bool { return gain >= max(MinGainBytes, size/
 // while no other session holds or waits for a lock, and otherwise gives up after 5 s. It also makes
 // inserts search for free space from the start of the file again.
 func (d *defragmenter) vacuum(ctx context.Context) error {
-	if _, err := d.conn.Exec(ctx, "VACUUM (TRUNCATE true, INDEX_CLEANUP true) kine"); err != nil {
+	if err := d.paced(ctx, "VACUUM (TRUNCATE true, INDEX_CLEANUP true) kine"); err != nil {
 		return fmt.Errorf("vacuum: %w", err)
 	}
 	return d.measure(ctx)

@@ -42,7 +42,7 @@ const leftoverSQL = `SELECT n.nspname, c.relname FROM pg_index i JOIN pg_class c
 // Tidy rebuilds the index of the primary key, while the table stays in use, if it has at least floor
 // bytes and several times what its rows need. VACUUM doesn't merge pages, so a page stays as long as
 // it has one long-lived row. Tidy also removes what an interrupted rebuild has left.
-func Tidy(ctx context.Context, conn *pgx.Conn, floor int64, log *slog.Logger) error {
+func Tidy(ctx context.Context, conn *pgx.Conn, vacuum Vacuum, floor int64, log *slog.Logger) error {
 	rows, _ := conn.Query(ctx, leftoverSQL) // CollectRows returns the error
 	leftovers, err := pgx.CollectRows(rows, func(r pgx.CollectableRow) (pgx.Identifier, error) {
 		name := make(pgx.Identifier, 2)
@@ -69,7 +69,7 @@ func Tidy(ctx context.Context, conn *pgx.Conn, floor int64, log *slog.Logger) er
 	}
 
 	// The rebuild would set the hint bits of all new rows at full speed, which logs their pages.
-	if _, err := conn.Exec(ctx, "VACUUM (PROCESS_TOAST false) kine"); err != nil {
+	if err := vacuum(ctx, "VACUUM (PROCESS_TOAST false) kine"); err != nil {
 		return fmt.Errorf("vacuum: %w", err)
 	}
 

@@ -9,7 +9,7 @@ import (
 	"kineshim/kineshim/kinetable/schema"
 )
 
-// formerStorage are the values that releases up to 0.4.0 have set. Between two calls of Vacuum, they
+// formerStorage are the values that releases up to 0.4.0 have set. Between two of our vacuums, they
 // start runs of autovacuum that free nothing, and rewrite every new page to set its hint bits.
 var formerStorage = []string{"autovacuum_vacuum_insert_threshold=50000", "autovacuum_analyze_threshold=100000"}
 
@@ -18,17 +18,12 @@ const formerStorageSQL = `SELECT CASE c.relkind WHEN 't' THEN 'toast.' ELSE '' E
 	FROM pg_class k, pg_class c, unnest(c.reloptions) AS option
 	WHERE k.oid = 'kine'::regclass AND c.oid IN (k.oid, k.reltoastrelid) AND option = ANY ($1::text[])`
 
-// Vacuum frees the space of deleted rows, and updates the statistics and the storage parameters.
-func Vacuum(ctx context.Context, conn *pgx.Conn) error {
-	if _, err := conn.Exec(ctx, "VACUUM (ANALYZE) kine"); err != nil {
-		return err
-	}
-	return updateStorage(ctx, conn)
-}
+// Vacuum runs a VACUUM or an ANALYZE at a suitable pace, in another session.
+type Vacuum func(ctx context.Context, statement string) error
 
-// updateStorage replaces formerStorage. A takeover doesn't, because it would have to wait for
+// UpdateStorage replaces formerStorage. A takeover doesn't, because it would have to wait for
 // autovacuum's lock.
-func updateStorage(ctx context.Context, conn *pgx.Conn) error {
+func UpdateStorage(ctx context.Context, conn *pgx.Conn) error {
 	var prefix, name string
 	var changes []string
 	rows, _ := conn.Query(ctx, formerStorageSQL, formerStorage) // ForEachRow returns the error

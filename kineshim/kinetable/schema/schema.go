@@ -48,9 +48,8 @@ var addedColumns = []attribute{
 	{Name: DigestColumn, Type: "int8"},
 }
 
-// VacuumDelayMS is the cost delay of all vacuums of the table. Together with the server's
-// vacuum_cost_page_dirty, it limits the rate of their WAL.
-const VacuumDelayMS = "1"
+// autovacuumDelayMS limits the rate of autovacuum's WAL, together with the server's vacuum_cost_page_dirty.
+const autovacuumDelayMS = "1"
 
 // Storage makes autovacuum keep up with steady churn, whatever the table's size. The default
 // threshold is a share of the rows, which is a gigabyte of garbage in a large table. The thresholds
@@ -65,7 +64,7 @@ var Storage = []struct{ Name, Value string }{
 	{"autovacuum_vacuum_insert_threshold", "500000"},
 	{"autovacuum_analyze_scale_factor", "0"},
 	{"autovacuum_analyze_threshold", "1000000"},
-	{"autovacuum_vacuum_cost_delay", VacuumDelayMS},
+	{"autovacuum_vacuum_cost_delay", autovacuumDelayMS},
 	{"vacuum_truncate", "off"},
 	{"toast_tuple_target", "4080"},
 }

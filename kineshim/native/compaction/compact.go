@@ -14,6 +14,7 @@ import (
 
 	"kineshim/internal/process/loglimit"
 	"kineshim/internal/timers"
+	"kineshim/internal/walpace"
 	"kineshim/kineshim/engine"
 	"kineshim/kineshim/kinetable"
 	"kineshim/kineshim/mvcc"
@@ -34,7 +35,8 @@ type Config struct {
 	Space   *diskspace.Monitor
 	Failure *failure.Latch
 	Log     *slog.Logger
-	// Retention is that of native.Config.
+	// Backlog and Retention are those of native.Config.
+	Backlog   walpace.Backlog
 	Retention time.Duration
 	// Batch is native.Config.CompactionBatch. From MaxOldRows on, the index's history takes too much
 	// memory to wait for a batch.

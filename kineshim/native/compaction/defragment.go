@@ -59,7 +59,7 @@ func (c *Compactor) defragment(ctx context.Context) error {
 		return fmt.Errorf("wait for the compaction: %w", err)
 	}
 	c.awaitStandby(ctx)
-	err := c.Store.Defragment(ctx, c.vacuumPace(0), func(ctx context.Context, transaction func() error) error {
+	err := c.Store.Defragment(ctx, c.vacuumPace(), func(ctx context.Context, transaction func() error) error {
 		began := time.Now()
 		if err := c.changeRows(ctx, transaction); err != nil {
 			return err
@@ -86,7 +86,7 @@ func (c *Compactor) RunTidy(ctx context.Context) {
 	next := time.NewTimer(tidyDelay)
 	defer next.Stop()
 	for {
-		job := c.Store.Tidy
+		job := c.tidy
 		select {
 		case <-next.C:
 			next.Reset(tidyInterval)

@@ -44,7 +44,7 @@ func (c *Compactor) vacuumLeftovers(ctx context.Context, revision int64) error {
 		c.garbageTouched = true
 	}
 
-	return c.changeRows(ctx, func() error { return c.Store.Vacuum(ctx, c.vacuumPace(0)) })
+	return c.changeRows(ctx, func() error { return c.Store.Vacuum(ctx, c.vacuumPace()) })
 }
 
 // touchGarbage updates the oldest garbage at the revision, which includes the leftover rows.

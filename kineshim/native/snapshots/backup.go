@@ -29,7 +29,7 @@ type Config struct {
 	Seq       *sequencer.Sequencer
 	Clock     *lease.Clock
 	Compactor *compaction.Compactor
-	// PaceWAL is that of native.Config.
+	// PaceWAL delays the next step while the standby lags.
 	PaceWAL func(context.Context)
 }
 
