@@ -39,7 +39,7 @@ func (ad *Admin) AddDatabase(
 		return fmt.Errorf("read the settings: %w", err)
 	}
 
-	return ad.withStaging(ctx, a, fill, func(conn, _ *pgconn.PgConn) error {
+	return ad.load(ctx, a, fill, func(conn, _ *pgconn.PgConn) error {
 		if err := pgsession.Execute(ctx, conn, fmt.Sprintf(nameStaging, a.Database)); err != nil {
 			return fmt.Errorf("name the database: %w", err)
 		}

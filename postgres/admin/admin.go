@@ -4,6 +4,7 @@ package admin
 
 import (
 	"log/slog"
+	"sync"
 
 	"kineshim/postgres"
 	"kineshim/postgres/pgconf"
@@ -20,6 +21,9 @@ type Admin struct {
 	dialer  *pgsession.Dialer
 	conf    *pgconf.Writer
 	process *postmaster.Supervisor
+
+	// loading is held during a restore or an import.
+	loading sync.Mutex
 }
 
 // New returns an Admin that uses the given parts.

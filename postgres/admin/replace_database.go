@@ -18,16 +18,20 @@ import (
 
 const (
 	staging = `"` + postgres.Staging + `"`
-	// stagingLock is the advisory lock of the session that uses postgres.Staging.
-	stagingLock = `SELECT to_json(pg_try_advisory_lock(hashtext('%s')))`
+	// stagingLock waits so many milliseconds for the advisory lock of the session that uses postgres.Staging.
+	// Waiting sessions get it in turn.
+	stagingLock = `BEGIN; SET LOCAL statement_timeout = 0; SET LOCAL lock_timeout = %d;
+		SELECT pg_advisory_lock(hashtext('` + postgres.Staging + `')); COMMIT`
+	// lockNotAvailable is the SQLSTATE of an expired lock_timeout.
+	lockNotAvailable = "55P03"
 	// cleanupTimeout limits dropping the staging database, which needs a checkpoint.
 	cleanupTimeout = time.Minute
 	// disconnectPoll is the interval at which sessions that block the exchange are disconnected.
 	// PostgreSQL waits 5 s for them.
 	disconnectPoll = 50 * time.Millisecond
-	// trialWait limits how long TryDatabase waits for the staging database, and trialPoll is the interval
-	// of its attempts. Both servers may verify their backups at the same time.
-	trialWait, trialPoll = time.Minute, 250 * time.Millisecond
+	// These limit the wait for the staging database. Both servers may verify their backups at the same
+	// time, and such a trial must not make a restore fail.
+	trialWait, loadWait = time.Minute, 30 * time.Minute
 )
 
 var errStagingInUse = errors.New("another database is being restored or verified: wait until that has finished")
@@ -49,26 +53,29 @@ func (ad *Admin) ReplaceDatabase(
 	ctx context.Context, a postgres.Application, settings []byte, disconnect func(pids []int),
 	fill func(conninfo string) error,
 ) error {
-	return ad.withStaging(ctx, a, fill, func(conn, control *pgconn.PgConn) error {
+	return ad.load(ctx, a, fill, func(conn, control *pgconn.PgConn) error {
 		return ad.exchange(ctx, conn, control, a, settings, disconnect)
 	})
 }
 
 // TryDatabase is ReplaceDatabase without the exchange: what fill creates is discarded.
 func (ad *Admin) TryDatabase(ctx context.Context, a postgres.Application, fill func(conninfo string) error) error {
-	deadline := time.Now().Add(trialWait)
-	for {
-		err := ad.withStaging(ctx, a, fill, func(_, _ *pgconn.PgConn) error { return nil })
-
-		mayWait := errors.Is(err, errStagingInUse) && time.Now().Before(deadline)
-		if !mayWait || !timers.Sleep(ctx, trialPoll) {
-			return err
-		}
-	}
+	return ad.withStaging(ctx, a, trialWait, fill, func(_, _ *pgconn.PgConn) error { return nil })
 }
 
-func (ad *Admin) withStaging(ctx context.Context, a postgres.Application, fill func(conninfo string) error,
+// load is withStaging for content that is kept. It waits for trials, but not for another load, whose result
+// it might replace at once.
+func (ad *Admin) load(ctx context.Context, a postgres.Application, fill func(conninfo string) error,
 	use func(conn, control *pgconn.PgConn) error) error {
+	if !ad.loading.TryLock() {
+		return errStagingInUse
+	}
+	defer ad.loading.Unlock()
+	return ad.withStaging(ctx, a, loadWait, fill, use)
+}
+
+func (ad *Admin) withStaging(ctx context.Context, a postgres.Application, wait time.Duration,
+	fill func(conninfo string) error, use func(conn, control *pgconn.PgConn) error) error {
 	if err := postgres.ValidateApplications([]postgres.Application{a}); err != nil {
 		return err
 	}
@@ -78,11 +85,11 @@ func (ad *Admin) withStaging(ctx context.Context, a postgres.Application, fill f
 		return err
 	}
 	defer pgsession.CloseSession(control)
-	switch locked, err := queryExists(ctx, control, stagingLock, postgres.Staging); {
+	switch err := pgsession.Execute(ctx, control, fmt.Sprintf(stagingLock, wait.Milliseconds())); {
+	case pgsession.SQLState(err) == lockNotAvailable:
+		return errStagingInUse
 	case err != nil:
 		return err
-	case !locked:
-		return errStagingInUse
 	}
 	err = ad.fillStaging(ctx, a, fill, func(conn *pgconn.PgConn) error { return use(conn, control) })
 
