@@ -51,9 +51,13 @@ func (d Databases) Import(
 	}
 
 	err = d.Postgres.ReplaceDatabase(ctx, a, nil, d.Disconnect, func(conninfo string) error {
-		loaded, err := loadScript(ctx, conninfo+" role="+a.User, d.paced(ctx, script), r.Source)
+		loaded, err := loadScript(ctx, conninfo, a.User, d.paced(ctx, script), r.Source)
 		if err != nil {
 			return fmt.Errorf("nothing was changed: %w", explainRefusal(err, r.Name))
+		}
+
+		if err := d.analyze(ctx, conninfo, a.User); err != nil {
+			return fmt.Errorf("nothing was changed: %w", err)
 		}
 
 		notes = loaded.Notes
@@ -79,23 +83,20 @@ func (d Databases) mayImport(ctx context.Context, r *pb.ImportDatabaseRequest) e
 	return nil
 }
 
-// loadSettings don't wait for the standby, because the exchange of the databases does that for all commits.
-const loadSettings = " synchronous_commit=off statement_timeout=0"
+// connectToLoad opens a session that doesn't wait for the standby, because the exchange of the databases
+// does that for all commits.
+func connectToLoad(ctx context.Context, conninfo, user string) (*pgconn.PgConn, error) {
+	return pgconn.Connect(ctx, conninfo+" role="+user+" synchronous_commit=off statement_timeout=0")
+}
 
-func loadScript(ctx context.Context, conninfo string, script io.Reader, source string) (sqlscript.Result, error) {
-	conn, err := pgconn.Connect(ctx, conninfo+loadSettings)
+func loadScript(ctx context.Context, conninfo, user string, script io.Reader, source string) (sqlscript.Result, error) {
+	conn, err := connectToLoad(ctx, conninfo, user)
 	if err != nil {
 		return sqlscript.Result{}, err
 	}
 	defer pgsession.CloseSession(conn)
 
-	loaded, err := sqlscript.Load(ctx, conn, script, source)
-	if err != nil {
-		return sqlscript.Result{}, err
-	}
-
-	// ANALYZE sets hint bits, so it is paced like a vacuum.
-	return loaded, pgsession.Execute(ctx, conn, "SET vacuum_cost_delay = '1ms'; ANALYZE")
+	return sqlscript.Load(ctx, conn, script, source)
 }
 
 // asScript converts an archive to SQL. The script ends with io.EOF only if the whole dump was read.
@@ -122,20 +123,16 @@ func (d Databases) asScript(ctx context.Context, dump io.Reader) (script io.Read
 	exited := d.start(ctx, out, pgexec.Program{
 		Name: "pg_restore", In: in, Out: out, LowPriority: true, Args: []string{"--create", "--file=-"},
 	})
-	wait := sync.OnceValue(func() error { return <-exited })
-	end := readerFunc(func([]byte) (int, error) {
-		if err := wait(); err != nil {
-			return 0, fmt.Errorf("%w. If a newer pg_dump wrote the archive, dump with --format=plain", err)
+	wait := sync.OnceValue(func() error {
+		if err := <-exited; err != nil {
+			return fmt.Errorf("%w. If a newer pg_dump wrote the archive, dump with --format=plain", err)
 		}
-		if _, err := io.Copy(io.Discard, in); err != nil {
-			return 0, err
-		}
-		return 0, io.EOF
+		return nil
 	})
-	return io.MultiReader(output, end), func() {
+	return io.MultiReader(output, endOfScript(wait, in)), func() {
 		cancel()
 		output.Close()
-		_ = wait() // it was killed, or end has reported the result
+		_ = wait() // it was killed, or the script has ended with the result
 	}, nil
 }
 

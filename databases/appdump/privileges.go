@@ -6,8 +6,6 @@ import (
 	"errors"
 	"regexp"
 
-	"github.com/jackc/pgx/v5/pgconn"
-
 	"kineshim/databases/sqlscript"
 	"kineshim/postgres/pgexec"
 	"kineshim/postgres/pgsession"
@@ -26,7 +24,7 @@ func (d Databases) restorePrivileges(ctx context.Context, conninfo, user string,
 		return nil, err
 	}
 
-	conn, err := pgconn.Connect(ctx, conninfo+" role="+user+loadSettings+" client_encoding=UTF8")
+	conn, err := connectToLoad(ctx, conninfo+" client_encoding=UTF8", user)
 	if err != nil {
 		return nil, err
 	}

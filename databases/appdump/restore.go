@@ -52,6 +52,9 @@ func (d Databases) Restore(
 					return err
 				}
 			}
+			if err := d.analyze(ctx, conninfo, a.User); err != nil {
+				return err
+			}
 			if !d.IsPrimary() {
 				return fmt.Errorf("%w: run this again on the new primary", postgres.ErrNotPrimary)
 			}
@@ -89,8 +92,7 @@ func (d Databases) Try(
 	if err == nil {
 		err = d.Postgres.TryDatabase(ctx, a, func(conninfo string) (err error) {
 			result.Skipped, err = d.load(ctx, conninfo, a, dump, !r.GetSchemaOnly())
-			_, exited := errors.AsType[*exec.ExitError](err)
-			if exited && ctx.Err() == nil && !interrupted.MatchString(err.Error()) {
+			if ctx.Err() == nil && isDumpsFault(err) {
 				result.Failure, err = err.Error(), nil
 			}
 			if err == nil && !d.IsPrimary() {
@@ -103,6 +105,18 @@ func (d Databases) Try(
 		return nil, fmt.Errorf("load the dump: %w", err)
 	}
 	return result, nil
+}
+
+// isDumpsFault reports whether pg_restore or PostgreSQL has refused a dump's content.
+func isDumpsFault(err error) bool {
+	_, exited := errors.AsType[*exec.ExitError](err)
+	return (exited || isStatementError(err)) && !interrupted.MatchString(err.Error())
+}
+
+// isStatementError reports whether a statement has failed in a session that continues.
+func isStatementError(err error) bool {
+	refusal, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && refusal.SeverityUnlocalized == "ERROR"
 }
 
 // interrupted matches errors that come from the server's state, not from the dump. The first are
@@ -140,12 +154,11 @@ func (d Databases) prepareRestore(
 }
 
 // load creates the tables and their rows, where any error is fatal, and then the rest, where it
-// returns the statements that fail. pg_restore sends the SQL to the server itself, unlike psql, which
-// would also run backslash commands.
+// returns the statements that fail. No part passes through psql, which would run backslash commands.
 func (d Databases) load(
 	ctx context.Context, conninfo string, a postgres.Application, dump io.Reader, rows bool,
 ) ([]string, error) {
-	// The last steps need only the table of contents, which is what a listing reads.
+	// Except for the rows, the steps need only the table of contents, which is what a listing reads.
 	var contents bytes.Buffer
 	if err := d.pgRestore(ctx, io.TeeReader(dump, &contents), nil, "--list"); err != nil {
 		return nil, err
@@ -154,16 +167,14 @@ func (d Databases) load(
 		"--no-password", "--role=" + a.User, "--no-owner", "--no-privileges", "--no-tablespaces", "--no-subscriptions",
 		"--dbname=" + conninfo,
 	}
-	first := append([]string{"--exit-on-error", "--section=pre-data"}, into...)
-	if rows {
-		first = append(first, "--section=data")
-	}
-	if err := d.pgRestore(ctx, io.MultiReader(bytes.NewReader(contents.Bytes()), dump), nil, first...); err != nil {
+	tables := append([]string{"--exit-on-error", "--section=pre-data"}, into...)
+	if err := d.pgRestore(ctx, bytes.NewReader(contents.Bytes()), nil, tables...); err != nil {
 		return nil, explainRefusal(err, a.Database)
 	}
-	if rows { // a reader may report a failed authentication only at its end
-		if _, err := io.Copy(io.Discard, dump); err != nil {
-			return nil, fmt.Errorf("read the dump: %w", err)
+	if rows {
+		whole := io.MultiReader(bytes.NewReader(contents.Bytes()), dump)
+		if err := d.loadRows(ctx, conninfo, a.User, whole); err != nil {
+			return nil, err
 		}
 	}
 

@@ -5,7 +5,6 @@
 package sqlscript
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -77,9 +76,21 @@ type loader struct {
 // Load runs the script. Of the output of pg_dumpall, it runs the part about the database source.
 // The owner's and PUBLIC's privileges are applied last. After an error, the database must be discarded.
 func Load(ctx context.Context, conn *pgconn.PgConn, script io.Reader, source string) (Result, error) {
+	return (&loader{source: source}).run(ctx, conn, script)
+}
+
+// LoadRows runs the data section of a dump, whose tables exist.
+func LoadRows(ctx context.Context, conn *pgconn.PgConn, script io.Reader) error {
+	_, err := (&loader{created: true}).run(ctx, conn, script)
+	return err
+}
+
+func (l *loader) run(ctx context.Context, conn *pgconn.PgConn, script io.Reader) (Result, error) {
 	conn.Frontend().SetMaxBodyLen(maxStatement)
 	escapes := func() bool { return conn.ParameterStatus("standard_conforming_strings") == "off" }
-	l := loader{conn: conn, script: newScanner(script, escapes), source: source}
+	l.conn = conn
+	l.script = newScanner(script, escapes)
+
 	for {
 		text, err := l.script.next()
 		if !l.elsewhere {
@@ -193,20 +204,4 @@ func (l *loader) statement(ctx context.Context, sql string) error {
 		return nil
 	}
 	return err
-}
-
-func (l *loader) copy(ctx context.Context, sql string) error {
-	if l.elsewhere {
-		return l.script.copyRows(io.Discard)
-	}
-	rows, w := io.Pipe()
-	copied := make(chan error, 1)
-	go func() {
-		_, err := l.conn.CopyFrom(ctx, rows, sql)
-		rows.CloseWithError(err)
-		copied <- err
-	}()
-	readErr := l.script.copyRows(w)
-	w.CloseWithError(readErr)
-	return cmp.Or(readErr, <-copied)
 }

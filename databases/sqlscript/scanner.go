@@ -198,9 +198,19 @@ func (s *scanner) blockComment() {
 	}
 }
 
+// hasManyRows reports whether the rows of a COPY fill the buffer.
+func (s *scanner) hasManyRows() bool {
+	next := s.peek(s.in.Size())
+	return len(next) == s.in.Size() && !bytes.Contains(next, []byte("\n\\."))
+}
+
 // copyRows writes the rows that follow a COPY statement. PostgreSQL accepts CRLF in them.
 func (s *scanner) copyRows(to io.Writer) error {
 	s.takeThrough("\n")
+	if s.err != nil && s.err != io.EOF {
+		return s.err
+	}
+
 	w := bufio.NewWriterSize(to, s.in.Size())
 	for lineStart := true; ; {
 		part, err := s.in.ReadSlice('\n')
