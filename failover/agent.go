@@ -17,6 +17,7 @@ package failover
 import (
 	"context"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -41,6 +42,8 @@ const (
 	tickCalm = 100 * time.Millisecond
 	// publishEvery is how often metrics are published: collecting them costs more than a decision.
 	publishEvery = 200 * time.Millisecond
+	// engineStopPatience is how long the engine's last commit may delay an exit.
+	engineStopPatience = 500 * time.Millisecond
 	// unpairedWarning is how long the cluster may be unpaired without a warning: longer than a reboot.
 	unpairedWarning = 5 * time.Minute
 )
@@ -103,14 +106,30 @@ func (a *Agent) Run(ctx context.Context) error {
 	a.router.Set(gate.Route{Why: "kineshim is stopping"})
 	a.runner.Wait()
 	a.Stop()
-	a.Engine.StopEngine()
-	halt, cancel := context.WithTimeout(context.WithoutCancel(ctx), actions.StopTimeout)
+	return a.halt(context.WithoutCancel(ctx))
+}
+
+// halt stops the engine, and then PostgreSQL. If the engine's last commit waits for a standby that has
+// stopped, the engine stops only when PostgreSQL does.
+func (a *Agent) halt(ctx context.Context) error {
+	closing, closed := context.WithTimeout(ctx, engineStopPatience)
+	var engine sync.WaitGroup
+	defer engine.Wait()
+	engine.Go(func() {
+		defer closed()
+		a.Engine.StopEngine()
+	})
+	<-closing.Done()
+
+	ctx, cancel := context.WithTimeout(ctx, actions.StopTimeout)
 	defer cancel()
-	return actions.Halt(halt, a.Node)
+	return actions.Halt(ctx, a.Node)
 }
 
 // Leave hands a primary's role over before the process exits, if the standby can take it soon.
-func (a *Agent) Leave(ctx context.Context, why string) { control.Leave(ctx, a.Node, why) }
+func (a *Agent) Leave(ctx context.Context, why string, shortenReplay func(context.Context)) {
+	control.Leave(ctx, a.Node, why, shortenReplay)
+}
 
 // step decides once and starts what was decided. It returns how long to wait before the next
 // decision if nothing happens earlier.

@@ -151,6 +151,78 @@ func (x *ShutdownResponse) GetMustReturn() string {
 	return ""
 }
 
+type CheckpointRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckpointRequest) Reset() {
+	*x = CheckpointRequest{}
+	mi := &file_shutdown_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckpointRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckpointRequest) ProtoMessage() {}
+
+func (x *CheckpointRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_shutdown_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckpointRequest.ProtoReflect.Descriptor instead.
+func (*CheckpointRequest) Descriptor() ([]byte, []int) {
+	return file_shutdown_proto_rawDescGZIP(), []int{2}
+}
+
+type CheckpointResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckpointResponse) Reset() {
+	*x = CheckpointResponse{}
+	mi := &file_shutdown_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckpointResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckpointResponse) ProtoMessage() {}
+
+func (x *CheckpointResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_shutdown_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckpointResponse.ProtoReflect.Descriptor instead.
+func (*CheckpointResponse) Descriptor() ([]byte, []int) {
+	return file_shutdown_proto_rawDescGZIP(), []int{3}
+}
+
 type ShutdownState struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	StartsInMs int64                  `protobuf:"varint,1,opt,name=starts_in_ms,json=startsInMs,proto3" json:"starts_in_ms,omitempty"`
@@ -167,7 +239,7 @@ type ShutdownState struct {
 
 func (x *ShutdownState) Reset() {
 	*x = ShutdownState{}
-	mi := &file_shutdown_proto_msgTypes[2]
+	mi := &file_shutdown_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -179,7 +251,7 @@ func (x *ShutdownState) String() string {
 func (*ShutdownState) ProtoMessage() {}
 
 func (x *ShutdownState) ProtoReflect() protoreflect.Message {
-	mi := &file_shutdown_proto_msgTypes[2]
+	mi := &file_shutdown_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -192,7 +264,7 @@ func (x *ShutdownState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShutdownState.ProtoReflect.Descriptor instead.
 func (*ShutdownState) Descriptor() ([]byte, []int) {
-	return file_shutdown_proto_rawDescGZIP(), []int{2}
+	return file_shutdown_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ShutdownState) GetStartsInMs() int64 {
@@ -259,7 +331,9 @@ const file_shutdown_proto_rawDesc = "" +
 	"startsInMs\x12\x14\n" +
 	"\x05error\x18\x04 \x01(\tR\x05error\x12\x1f\n" +
 	"\vmust_return\x18\x05 \x01(\tR\n" +
-	"mustReturn\"\xce\x01\n" +
+	"mustReturn\"\x13\n" +
+	"\x11CheckpointRequest\"\x14\n" +
+	"\x12CheckpointResponse\"\xce\x01\n" +
 	"\rShutdownState\x12 \n" +
 	"\fstarts_in_ms\x18\x01 \x01(\x03R\n" +
 	"startsInMs\x12\x1a\n" +
@@ -271,9 +345,11 @@ const file_shutdown_proto_rawDesc = "" +
 	"\vmust_return\x18\a \x01(\tR\n" +
 	"mustReturn2Z\n" +
 	"\x0fShutdownControl\x12G\n" +
-	"\bShutdown\x12\x1c.kineshim.v1.ShutdownRequest\x1a\x1d.kineshim.v1.ShutdownResponse2R\n" +
+	"\bShutdown\x12\x1c.kineshim.v1.ShutdownRequest\x1a\x1d.kineshim.v1.ShutdownResponse2\xa1\x01\n" +
 	"\fShutdownPeer\x12B\n" +
-	"\bExchange\x12\x1a.kineshim.v1.ShutdownState\x1a\x1a.kineshim.v1.ShutdownStateB\x10Z\x0ekineshim/protob\x06proto3"
+	"\bExchange\x12\x1a.kineshim.v1.ShutdownState\x1a\x1a.kineshim.v1.ShutdownState\x12M\n" +
+	"\n" +
+	"Checkpoint\x12\x1e.kineshim.v1.CheckpointRequest\x1a\x1f.kineshim.v1.CheckpointResponseB\x10Z\x0ekineshim/protob\x06proto3"
 
 var (
 	file_shutdown_proto_rawDescOnce sync.Once
@@ -287,19 +363,23 @@ func file_shutdown_proto_rawDescGZIP() []byte {
 	return file_shutdown_proto_rawDescData
 }
 
-var file_shutdown_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_shutdown_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_shutdown_proto_goTypes = []any{
-	(*ShutdownRequest)(nil),  // 0: kineshim.v1.ShutdownRequest
-	(*ShutdownResponse)(nil), // 1: kineshim.v1.ShutdownResponse
-	(*ShutdownState)(nil),    // 2: kineshim.v1.ShutdownState
+	(*ShutdownRequest)(nil),    // 0: kineshim.v1.ShutdownRequest
+	(*ShutdownResponse)(nil),   // 1: kineshim.v1.ShutdownResponse
+	(*CheckpointRequest)(nil),  // 2: kineshim.v1.CheckpointRequest
+	(*CheckpointResponse)(nil), // 3: kineshim.v1.CheckpointResponse
+	(*ShutdownState)(nil),      // 4: kineshim.v1.ShutdownState
 }
 var file_shutdown_proto_depIdxs = []int32{
 	0, // 0: kineshim.v1.ShutdownControl.Shutdown:input_type -> kineshim.v1.ShutdownRequest
-	2, // 1: kineshim.v1.ShutdownPeer.Exchange:input_type -> kineshim.v1.ShutdownState
-	1, // 2: kineshim.v1.ShutdownControl.Shutdown:output_type -> kineshim.v1.ShutdownResponse
-	2, // 3: kineshim.v1.ShutdownPeer.Exchange:output_type -> kineshim.v1.ShutdownState
-	2, // [2:4] is the sub-list for method output_type
-	0, // [0:2] is the sub-list for method input_type
+	4, // 1: kineshim.v1.ShutdownPeer.Exchange:input_type -> kineshim.v1.ShutdownState
+	2, // 2: kineshim.v1.ShutdownPeer.Checkpoint:input_type -> kineshim.v1.CheckpointRequest
+	1, // 3: kineshim.v1.ShutdownControl.Shutdown:output_type -> kineshim.v1.ShutdownResponse
+	4, // 4: kineshim.v1.ShutdownPeer.Exchange:output_type -> kineshim.v1.ShutdownState
+	3, // 5: kineshim.v1.ShutdownPeer.Checkpoint:output_type -> kineshim.v1.CheckpointResponse
+	3, // [3:6] is the sub-list for method output_type
+	0, // [0:3] is the sub-list for method input_type
 	0, // [0:0] is the sub-list for extension type_name
 	0, // [0:0] is the sub-list for extension extendee
 	0, // [0:0] is the sub-list for field type_name
@@ -316,7 +396,7 @@ func file_shutdown_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shutdown_proto_rawDesc), len(file_shutdown_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   3,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -129,7 +129,8 @@ var ShutdownControl_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	ShutdownPeer_Exchange_FullMethodName = "/kineshim.v1.ShutdownPeer/Exchange"
+	ShutdownPeer_Exchange_FullMethodName   = "/kineshim.v1.ShutdownPeer/Exchange"
+	ShutdownPeer_Checkpoint_FullMethodName = "/kineshim.v1.ShutdownPeer/Checkpoint"
 )
 
 // ShutdownPeerClient is the client API for ShutdownPeer service.
@@ -140,6 +141,8 @@ const (
 type ShutdownPeerClient interface {
 	// Exchange makes the receiver join the sender's shutdown, and returns its own state.
 	Exchange(ctx context.Context, in *ShutdownState, opts ...grpc.CallOption) (*ShutdownState, error)
+	// Checkpoint is for a standby that is about to stop. Its next start replays from the primary's last checkpoint.
+	Checkpoint(ctx context.Context, in *CheckpointRequest, opts ...grpc.CallOption) (*CheckpointResponse, error)
 }
 
 type shutdownPeerClient struct {
@@ -160,6 +163,16 @@ func (c *shutdownPeerClient) Exchange(ctx context.Context, in *ShutdownState, op
 	return out, nil
 }
 
+func (c *shutdownPeerClient) Checkpoint(ctx context.Context, in *CheckpointRequest, opts ...grpc.CallOption) (*CheckpointResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CheckpointResponse)
+	err := c.cc.Invoke(ctx, ShutdownPeer_Checkpoint_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ShutdownPeerServer is the server API for ShutdownPeer service.
 // All implementations must embed UnimplementedShutdownPeerServer
 // for forward compatibility.
@@ -168,6 +181,8 @@ func (c *shutdownPeerClient) Exchange(ctx context.Context, in *ShutdownState, op
 type ShutdownPeerServer interface {
 	// Exchange makes the receiver join the sender's shutdown, and returns its own state.
 	Exchange(context.Context, *ShutdownState) (*ShutdownState, error)
+	// Checkpoint is for a standby that is about to stop. Its next start replays from the primary's last checkpoint.
+	Checkpoint(context.Context, *CheckpointRequest) (*CheckpointResponse, error)
 	mustEmbedUnimplementedShutdownPeerServer()
 }
 
@@ -180,6 +195,9 @@ type UnimplementedShutdownPeerServer struct{}
 
 func (UnimplementedShutdownPeerServer) Exchange(context.Context, *ShutdownState) (*ShutdownState, error) {
 	return nil, status.Error(codes.Unimplemented, "method Exchange not implemented")
+}
+func (UnimplementedShutdownPeerServer) Checkpoint(context.Context, *CheckpointRequest) (*CheckpointResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Checkpoint not implemented")
 }
 func (UnimplementedShutdownPeerServer) mustEmbedUnimplementedShutdownPeerServer() {}
 func (UnimplementedShutdownPeerServer) testEmbeddedByValue()                      {}
@@ -220,6 +238,24 @@ func _ShutdownPeer_Exchange_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ShutdownPeer_Checkpoint_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CheckpointRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ShutdownPeerServer).Checkpoint(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ShutdownPeer_Checkpoint_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ShutdownPeerServer).Checkpoint(ctx, req.(*CheckpointRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // ShutdownPeer_ServiceDesc is the grpc.ServiceDesc for ShutdownPeer service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -230,6 +266,10 @@ var ShutdownPeer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Exchange",
 			Handler:    _ShutdownPeer_Exchange_Handler,
+		},
+		{
+			MethodName: "Checkpoint",
+			Handler:    _ShutdownPeer_Checkpoint_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

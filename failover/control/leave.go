@@ -23,13 +23,24 @@ const (
 // Leave prepares for the exit of this process. A primary hands its role over, and first waits for a
 // standby that is restarting or catching up. It keeps serving until then. Leave returns when the
 // handover is done or impossible, or when ctx is done. cause is for the history.
-func Leave(ctx context.Context, n *datanode.Node, cause string) {
+//
+// shortenReplay prepares PostgreSQL's next start. It is called only where it can delay no handover.
+func Leave(ctx context.Context, n *datanode.Node, cause string, shortenReplay func(context.Context)) {
 	if why := handOver(ctx, n, cause); why != "" {
 		n.Log.Warn("stopping without a switchover: the datastore may be unavailable until this node is back", "why", why)
+		if n.Gate.IsOpen() {
+			shortenReplay(ctx)
+		}
 	}
+
 	n.Update(func(s *state.State, _ time.Time) { s.Requests.Leaving = true })
 	n.Decide.Send()
 	peer.Exchange(ctx, n)
+
+	// The primary now knows, so it neither waits for this node's disk nor hands over to it.
+	if local := &n.View().In.Local; local.Role == decide.Standby && local.Streaming {
+		shortenReplay(ctx)
+	}
 }
 
 // handOver returns why this node is still the primary; "" if it isn't.

@@ -46,11 +46,10 @@ const (
 // Config connects a Coordinator to its node.
 type Config struct {
 	// Self is this node's name.
-	Self  string
-	Voter Voter
-	Peer  pb.ShutdownPeerClient
-	// Checkpoint makes PostgreSQL write all changes to its data files.
-	Checkpoint func(context.Context) error
+	Self     string
+	Voter    Voter
+	Peer     pb.ShutdownPeerClient
+	Postgres Postgres
 	// Pair tries for a few seconds to pair the record, and keeps it paired until the agent stops.
 	Pair func()
 	// Heartbeat is called at least once a second during each wait, for systemd's watchdog.
@@ -138,7 +137,7 @@ func (c *Coordinator) AwaitTurn() {
 	// A primary is only stopped by an immediate shutdown. This leaves it little to replay.
 	ctx, cancel := context.WithTimeout(context.Background(), checkpointTimeout)
 	defer cancel()
-	if err := c.cfg.Checkpoint(ctx); err != nil {
+	if err := c.cfg.Postgres.Checkpoint(ctx); err != nil {
 		c.cfg.Log.Warn("checkpoint failed: PostgreSQL's next start may take longer", "error", err)
 	}
 

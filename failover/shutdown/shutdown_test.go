@@ -23,11 +23,15 @@ func (f peerFunc) Exchange(ctx context.Context, s *pb.ShutdownState, _ ...grpc.C
 	return f(ctx, s)
 }
 
+func (peerFunc) Checkpoint(context.Context, *pb.CheckpointRequest, ...grpc.CallOption) (*pb.CheckpointResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "as in 0.7.0")
+}
+
 // newCoordinator returns that of the node named "primary" or "standby".
 func newCoordinator(self string, peer peerFunc) *Coordinator {
 	return New(Config{Self: self, Voter: logOf(paired, paired), Peer: peer, Pair: func() {}, Heartbeat: func() {},
-		Checkpoint: func(context.Context) error { time.Sleep(3 * time.Second); return nil },
-		Log:        slog.New(slog.DiscardHandler)})
+		Postgres: &fakePostgres{takes: 3 * time.Second},
+		Log:      slog.New(slog.DiscardHandler)})
 }
 
 func request(c *Coordinator, d time.Duration) error {

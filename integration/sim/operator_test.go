@@ -122,7 +122,7 @@ func (m *machine) stop(d time.Duration) {
 	m.command(0, func(ctx context.Context, p *process) bool {
 		leave, cancel := context.WithTimeout(ctx, control.LeaveTimeout)
 		defer cancel()
-		p.agent.Leave(leave, m.name+" was stopped")
+		p.agent.Leave(leave, m.name+" was stopped", func(context.Context) {})
 		p.stopAgent()
 		<-p.agentDone
 		m.w.schedule(0, func() {

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"kineshim/failover/control"
@@ -67,12 +68,8 @@ func (s *clusterShutdown) begin(on ...*machine) {
 func (s *clusterShutdown) newCoordinator(p *process) *shutdown.Coordinator {
 	return shutdown.New(shutdown.Config{
 		Self: p.m.name, Voter: p.voter, Peer: shutdownLink{s, peerLink{from: p}}, Heartbeat: func() {}, Log: p.log,
-		Checkpoint: func(ctx context.Context) error {
-			timers.Sleep(ctx, s.checkpointTakes)
-			s.reach(p, cueCheckpointed)
-			return ctx.Err()
-		},
-		Pair: func() { control.PairForShutdown(p.agent.Node) },
+		Postgres: checkpointer{s, p},
+		Pair:     func() { control.PairForShutdown(p.agent.Node) },
 	})
 }
 
@@ -138,9 +135,28 @@ func (m *machine) resumesWithWitness() {
 }
 
 // shutdownLink is the connection to the other node's coordinator.
+type checkpointer struct {
+	s *clusterShutdown
+	p *process
+}
+
+func (c checkpointer) Checkpoint(ctx context.Context) error {
+	timers.Sleep(ctx, c.s.checkpointTakes)
+	c.s.reach(c.p, cueCheckpointed)
+	return ctx.Err()
+}
+
+func (checkpointer) ReplayBytes(context.Context) (int64, error) { return 0, nil }
+
 type shutdownLink struct {
 	s    *clusterShutdown
 	link peerLink
+}
+
+func (shutdownLink) Checkpoint(
+	context.Context, *pb.CheckpointRequest, ...grpc.CallOption,
+) (*pb.CheckpointResponse, error) {
+	return nil, errors.ErrUnsupported // a shutdown of the cluster doesn't use it
 }
 
 func (l shutdownLink) Exchange(

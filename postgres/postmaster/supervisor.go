@@ -3,11 +3,14 @@
 package postmaster
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -179,8 +182,19 @@ func (s *Supervisor) Quit(ctx context.Context, c *Child) {
 	}
 }
 
-// PollStart is how often a starting server is checked.
-const PollStart = 20 * time.Millisecond
+const (
+	// PollStart is how often a starting server is checked.
+	PollStart = 20 * time.Millisecond
+	// pollRefused is the time between two connection attempts while the server says that it isn't ready.
+	// Each costs a process, and a line in its log.
+	pollRefused = 250 * time.Millisecond
+)
+
+// saysReady reads the status in postmaster.pid, as pg_ctl does. A standby is "ready" once it accepts sessions.
+func (s *Supervisor) saysReady() bool {
+	content, _ := os.ReadFile(filepath.Join(s.cfg.DataDir, "postmaster.pid")) // it may not exist yet
+	return bytes.Contains(content, []byte("\nready"))
+}
 
 // AwaitSession waits until a superuser session can be opened. It returns ErrWALMissing or
 // ErrSnapshotPending if that needs WAL which doesn't arrive.
@@ -190,6 +204,7 @@ func (s *Supervisor) AwaitSession(
 	h := &recoveryStall{limit: stallLimit}
 	snapshot := &snapshotWatch{supervisor: s, child: c}
 	var last error
+	triedAt := time.Now()
 	what := func() string { return fmt.Sprintf("not accepting connections yet (%v)", last) }
 	return postgres.Poll(ctx, PollStart, what, func() (bool, error) {
 		if c.Exited() {
@@ -199,6 +214,11 @@ func (s *Supervisor) AwaitSession(
 			}
 			return false, err
 		}
+		if !s.saysReady() && time.Since(triedAt) < pollRefused {
+			return false, nil
+		}
+
+		triedAt = time.Now()
 		last = s.WithSession(ctx, func(*pgconn.PgConn) error { return nil })
 		if last == nil {
 			return true, nil

@@ -126,7 +126,7 @@ func (n *node) shutDown(ctx context.Context) error {
 	n.systemd.Stopping(stopTimeout)
 	leave, cancel := context.WithTimeout(context.WithoutCancel(ctx), control.LeaveTimeout)
 	defer cancel()
-	n.agent.Leave(leave, service.WhyStopping(leave, n.cfg.Name, enroll.UnitName))
+	n.agent.Leave(leave, service.WhyStopping(leave, n.cfg.Name, enroll.UnitName), n.shutdown.ShortenReplay)
 	n.servers.retire()
 	return nil
 }

@@ -16,7 +16,7 @@ import (
 func (n *node) newShutdown() *shutdown.Coordinator {
 	return shutdown.New(shutdown.Config{
 		Self: n.cfg.Name, Voter: n.raft, Peer: pb.NewShutdownPeerClient(n.peer),
-		Checkpoint: n.pg.Checkpoint, Pair: func() { control.PairForShutdown(n.agent.Node) },
+		Postgres: n.pg, Pair: func() { control.PairForShutdown(n.agent.Node) },
 		Heartbeat: n.systemd.Heartbeat, Log: n.log,
 	})
 }
