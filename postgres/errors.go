@@ -27,6 +27,8 @@ var (
 	ErrDiverged = errors.New("the local WAL is not part of the peer's history")
 	// ErrWALRemoved: the peer no longer has the WAL that comes next here. Clone repairs it.
 	ErrWALRemoved = errors.New("the peer has removed the WAL that is needed next")
+	// ErrCloneIsSmaller: a rewind would transfer more than Clone, and wasn't begun.
+	ErrCloneIsSmaller = errors.New("a clone transfers less than a rewind")
 	// ErrWALMissing: WAL needed to reach consistency is neither on disk nor available from the
 	// peer. Clone repairs it.
 	ErrWALMissing = errors.New("WAL that recovery needs is missing")

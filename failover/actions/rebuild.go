@@ -108,7 +108,7 @@ func rewind(ctx context.Context, n *datanode.Node) error {
 	if err := Halt(ctx, n); err != nil {
 		return err
 	}
-	err := n.Postgres.Rewind(ctx, showProgress(n))
+	err := rewindOrClone(ctx, n)
 	if errors.Is(err, postgres.ErrWALRemoved) { // normal after a long absence; RewoundEpoch leads to the clone
 		n.Log.Info("the primary no longer has the WAL that a rewind needs; cloning instead")
 		return state.ErrNotNow
@@ -126,6 +126,30 @@ func rewind(ctx context.Context, n *datanode.Node) error {
 		n.Update(func(s *state.State, now time.Time) { s.Rebuild.AccessDenied(err, now) })
 	}
 	return err
+}
+
+// rewindOrClone takes the way that transfers less. pg_rewind copies all of the primary's WAL files,
+// which in a small cluster are larger than its data.
+func rewindOrClone(ctx context.Context, n *datanode.Node) error {
+	// A clone would spread the primary's damage, or erase the findings here.
+	v := n.View()
+	hasDamage := v.Peer.Last.GetDataDamaged() || len(v.Postgres.Data.Damage) > 0
+	if hasDamage || v.AlwaysRewinds {
+		return n.Postgres.Rewind(ctx, showProgress(n))
+	}
+
+	err := n.Postgres.RewindIfSmaller(ctx, showProgress(n))
+	if !errors.Is(err, postgres.ErrCloneIsSmaller) {
+		return err
+	}
+	n.Log.Info("a clone transfers less than a rewind; cloning instead")
+	if err = clone(ctx, n); err == nil || ctx.Err() != nil {
+		return err
+	}
+
+	// The clone may have met a damaged page on the primary. A rewind keeps the intact one here.
+	n.Log.Warn("the clone has failed; rewinding instead", "error", err)
+	return n.Postgres.Rewind(ctx, showProgress(n))
 }
 
 // clone replaces the data by a copy of the primary's.

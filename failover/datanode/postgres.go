@@ -46,6 +46,7 @@ type DataDirectory interface {
 	CloneDamaged(ctx context.Context, keepAt string, progress func(postgres.Progress)) error
 	CheckCloneSpace(setsAside bool) error
 	Rewind(ctx context.Context, progress func(postgres.Progress)) error
+	RewindIfSmaller(ctx context.Context, progress func(postgres.Progress)) error
 	Adopt(ctx context.Context, dir string, systemID uint64) error
 	RemoveReplaced(ctx context.Context) error
 }

@@ -22,6 +22,8 @@ type Setup struct {
 	// UnpacedScrubs makes requested scrubs read without pauses. It is only for tests: on saturated
 	// cores, such a scrub can delay replication enough to disarm failover.
 	UnpacedScrubs bool
+	// AlwaysRewinds is only for tests, whose clusters are so small that a clone transfers less.
+	AlwaysRewinds bool
 }
 
 // State is a data node's knowledge.

@@ -188,7 +188,7 @@ func newRig(t *testing.T, change ...func(*cluster.Options)) *rig {
 	buildOnce(ctx, t)
 	log := &testLog{t: t}
 	options := cluster.Options{Binaries: shared.binaries, Engine: engine(), JSONLogs: true, UnpacedScrubs: true,
-		Log: slog.New(slog.NewTextHandler(log, nil))}
+		AlwaysRewinds: cluster.A, Log: slog.New(slog.NewTextHandler(log, nil))}
 	for _, f := range change {
 		f(&options)
 	}

@@ -67,7 +67,7 @@ func Settings(lines string) Change {
 // loopback.
 func NewRig(ctx context.Context, options Options, change Change) (*Rig, error) {
 	r := &Rig{Clients: clusterload.Clients{}, options: options}
-	o := cluster.Options{Binaries: options.Binaries, Engine: options.Engine, JSONLogs: true,
+	o := cluster.Options{Binaries: options.Binaries, Engine: options.Engine, JSONLogs: true, AlwaysRewinds: cluster.A,
 		Log: slog.New(slog.NewTextHandler(&r.report, nil))}
 	create := r.createOnHosts
 	if options.Loopback {

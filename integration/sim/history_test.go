@@ -81,7 +81,7 @@ func runHistory(t *testing.T, seed uint64, inputs *coverage, sum *totals) {
 	o := options{
 		seed: seed, skew: pick(r, 0, 0.01, 0.15), snapshotAfter: pick[uint64](r, 4, 8, 256),
 		clientEvery: pick(r, 60*ms, 200*ms), upgraded: seed%2 == 1, // includes those that raise the level
-		remote: seed%4 == 2,
+		remote: seed%4 == 2, small: seed%3 == 0,
 		timing: decide.Timing{
 			Silence: heartbeat, ReplicationStall: 2 * heartbeat, WitnessLostAfter: 10 * second, RestartWait: 5 * second,
 		},

@@ -46,6 +46,8 @@ type database struct {
 	setAside []dataDir
 	// rewinds and reclones count how often existing data was replaced.
 	rewinds, reclones int
+	// isSmall makes a clone transfer less than a rewind.
+	isSmall bool
 	// noSpaceForCopy: the disk is over half full. cloneFails: for another reason.
 	noSpaceForCopy, cloneFails bool
 	// noResources counts the faults that keep PostgreSQL from starting, whatever the data.
@@ -360,6 +362,16 @@ func (s server) Rewind(ctx context.Context, _ func(postgres.Progress)) error {
 		return nil
 	}
 	return err
+}
+
+// RewindIfSmaller compares no sizes, because the model has none.
+func (s server) RewindIfSmaller(ctx context.Context, progress func(postgres.Progress)) error {
+	var prefersClone bool
+	s.m.w.locked(func() { prefersClone = s.db.isSmall && s.db.dir.complete && s.db.cloneSpace() == nil })
+	if prefersClone {
+		return postgres.ErrCloneIsSmaller
+	}
+	return s.Rewind(ctx, progress)
 }
 
 // The model has nothing to do for these.

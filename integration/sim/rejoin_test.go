@@ -18,6 +18,24 @@ var rejoinScenarios = []scenario{
 		w.a.wasRebuilt(0, 1)
 		w.requireNoAlarm()
 	}},
+	{"small return: a clone transfers less", func(w *world) {
+		w.failOverWithTail()
+		w.a.change(func() { w.a.pg.isSmall = true })
+
+		on(w.a)
+		w.b.rearms()
+		w.a.wasRebuilt(0, 1)
+		w.requireNoAlarm()
+	}},
+	{"small return: that clone fails", func(w *world) {
+		w.failOverWithTail()
+		w.a.change(func() { w.a.pg.isSmall, w.a.pg.cloneFails = true, true })
+
+		on(w.a)
+		w.b.rearms()
+		w.a.wasRebuilt(1, 0)
+		w.requireNoAlarm()
+	}},
 	{"late return: that WAL is removed during the rewind", func(w *world) {
 		w.failOverWithTail()
 		on(w.a)

@@ -74,7 +74,7 @@ func (b burst) duration() (longest time.Duration) {
 func runShortHistory(t *testing.T, seed uint64, inputs *coverage, sum *totals) {
 	r := rand.New(rand.NewPCG(seed, 5))
 	o := options{
-		seed: seed, timing: defaultTiming, skew: 0.01, snapshotAfter: 256, remote: seed%3 == 1,
+		seed: seed, timing: defaultTiming, skew: 0.01, snapshotAfter: 256, remote: seed%3 == 1, small: seed%2 == 1,
 		clientEvery: pick(r, 60*ms, 200*ms), catchUpTakes: pick(r, 0, 0, second, 10*second),
 	}
 	o.timing.RestartWait, o.timing.WitnessLostAfter = 5*second, 4*second

@@ -46,6 +46,8 @@ type options struct {
 	upgraded bool
 	// remote: the witness is outside the site, and must never dial.
 	remote bool
+	// small: a clone transfers less than a rewind.
+	small bool
 	// judgesExposure makes the checker decide whether a copy of the witness may split the cluster.
 	judgesExposure bool
 	// whileNew, if set, runs before the cluster is first armed.
@@ -116,6 +118,7 @@ func simulate(t *testing.T, o options, inputs *coverage, run func(*world)) {
 		w.check = newChecker(w)
 		defer w.shutDown()
 		w.install()
+		w.locked(func() { w.a.pg.isSmall, w.b.pg.isSmall = o.small, o.small })
 		if o.whileNew != nil {
 			o.whileNew(w)
 		}

@@ -413,3 +413,37 @@ func TestClone_RetriesAfterWALWasMoved(t *testing.T) {
 	Check(t, "follow", a.Follow(ctx))
 	CheckRejoined(t, ctx, a, b)
 }
+
+func TestRewindIfSmaller_ComparesWithAClone(t *testing.T) {
+	for _, c := range []struct {
+		name, prepare string
+		want          error
+	}{
+		{"little WAL", `SELECT 1`, nil},
+		{"more WAL than data", `DO $$ BEGIN FOR i IN 1..64 LOOP
+			PERFORM pg_logical_emit_message(false, 'test', ''), pg_switch_wal(); END LOOP; END $$`, postgres.ErrCloneIsSmaller},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			ctx := Context(t)
+			a, b := Pair(t, ctx)
+			FailOverWithTail(t, ctx, a, b)
+			b.SQL(ctx, c.prepare)
+			Check(t, "start a", a.Start(ctx, nil))
+			Check(t, "replay", a.AwaitReplay(ctx, nil))
+			Check(t, "stop a", a.StopFast(ctx))
+
+			err := a.RewindIfSmaller(ctx, nil)
+			if !errors.Is(err, c.want) {
+				t.Fatalf("RewindIfSmaller() = %v; want %v", err, c.want)
+			}
+			if err != nil { // the data must be unchanged
+				Check(t, "rewind", a.Rewind(ctx, nil))
+			}
+
+			Check(t, "start a", a.Start(ctx, nil))
+			Check(t, "follow", a.Follow(ctx))
+			CheckRejoined(t, ctx, a, b)
+			tailIsKept(t, a)
+		})
+	}
+}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"syscall"
 	"time"
 
@@ -43,18 +42,36 @@ const (
 // Clone repairs it. If the data is still usable after ErrNoPeer or ErrNoResources, another attempt
 // may succeed. After ErrWALRemoved the data is unchanged, and needs a Clone.
 func (b *Builder) Rewind(ctx context.Context, progress func(postgres.Progress)) error {
+	return b.rewindLocked(ctx, rewindJob{report: postgres.NewReporter("rewind", progress)})
+}
+
+// RewindIfSmaller is Rewind, but returns ErrCloneIsSmaller, with the data unchanged, if a clone would
+// transfer less, and leave plenty of free space beside the old data.
+func (b *Builder) RewindIfSmaller(ctx context.Context, progress func(postgres.Progress)) error {
+	return b.rewindLocked(ctx, rewindJob{onlyIfSmaller: true, report: postgres.NewReporter("rewind", progress)})
+}
+
+// rewindJob is one attempt to rewind.
+type rewindJob struct {
+	onlyIfSmaller bool
+	report        postgres.Reporter
+	// recoveredFrom is the checkpoint from which this attempt has finished a recovery; 0 if it hasn't.
+	recoveredFrom record.LSN
+}
+
+func (b *Builder) rewindLocked(ctx context.Context, job rewindJob) error {
 	release, err := b.dir.Acquire(ctx)
 	if err != nil {
 		return fmt.Errorf("rewind: %w", err)
 	}
 	defer release()
-	if err := b.rewind(ctx, postgres.NewReporter("rewind", progress)); err != nil {
+	if err := b.rewind(ctx, job); err != nil {
 		return fmt.Errorf("rewind: %w", pgexec.ExplainFailure(err))
 	}
 	return nil
 }
 
-func (b *Builder) rewind(ctx context.Context, report postgres.Reporter) error {
+func (b *Builder) rewind(ctx context.Context, job rewindJob) error {
 	if b.process.Running() {
 		return postgres.ErrRunning
 	}
@@ -85,7 +102,7 @@ func (b *Builder) rewind(ctx context.Context, report postgres.Reporter) error {
 	if err := b.conf.WithoutSettings(b.conf.WriteAll); err != nil { // invalid settings must not make the data unusable
 		return err
 	}
-	report("querying the peer", 0, 0)
+	job.report("querying the peer", 0, 0)
 	peer, err := b.checkPeer(ctx, d)
 	switch {
 	case errors.Is(err, postgres.ErrForeign) || errors.Is(err, postgres.ErrOtherMajor) ||
@@ -105,13 +122,12 @@ func (b *Builder) rewind(ctx context.Context, report postgres.Reporter) error {
 	if err := b.dir.WriteFile(b.dir.ToolPassfile(), b.conf.RenderPassfile()); err != nil { // the accepted password
 		return err
 	}
-	var common record.LSN
 	if !d.Rewindable() {
-		common = d.Checkpoint
+		job.recoveredFrom = d.Checkpoint
 		if err := b.history.KeepDiverged(d, peer); err != nil { // before a recovery that may fail, and that removes old WAL
 			return err
 		}
-		report("recovery", 0, 0)
+		job.report("recovery", 0, 0)
 		if err := b.runDestructive(ctx, d.SystemID, func() error { return b.recoverSingleUser(ctx) }); err != nil {
 			return err
 		}
@@ -123,7 +139,7 @@ func (b *Builder) rewind(ctx context.Context, report postgres.Reporter) error {
 			return err
 		}
 	}
-	return b.runRewind(ctx, d, peer, common, report)
+	return b.runRewind(ctx, d, peer, job)
 }
 
 // runDestructive runs a program that leaves the data unusable unless the whole rewind succeeds. If
@@ -182,13 +198,17 @@ func (b *Builder) checkPeer(ctx context.Context, d postgres.DataState) (timeline
 	if peer.SystemID != d.SystemID {
 		return peer, fmt.Errorf("%w: %d there, %d here", postgres.ErrForeign, peer.SystemID, d.SystemID)
 	}
-	conn, err := b.dialer.ConnectPeer(ctx, "postgres",
-		pgwire.SessionSettings(map[string]string{"application_name": "kineshim_check", "search_path": "pg_catalog"}))
+	conn, err := b.connectPeer(ctx)
 	if err != nil {
 		return peer, err
 	}
 	defer pgsession.CloseSession(conn)
 	return peer, awaitPeerCheckpoint(ctx, conn)
+}
+
+func (b *Builder) connectPeer(ctx context.Context) (*pgconn.PgConn, error) {
+	return b.dialer.ConnectPeer(ctx, "postgres",
+		pgwire.SessionSettings(map[string]string{"application_name": "kineshim_check", "search_path": "pg_catalog"}))
 }
 
 func (b *Builder) checkPeersWAL(ctx context.Context, d postgres.DataState, peer timelines.Peer) error {
@@ -215,67 +235,43 @@ func awaitPeerCheckpoint(ctx context.Context, conn *pgconn.PgConn) error {
 	})
 }
 
-// rewindPlan is what pg_rewind reports that it will do.
-type rewindPlan struct {
-	// common is the checkpoint to which it rewinds; 0: it finds nothing to do.
-	common record.LSN
-}
-
-var commonCheckpoint = regexp.MustCompile(`last common checkpoint at ([0-9A-F]+/[0-9A-F]+) on timeline`)
-
-// read parses a line of pg_rewind's output.
-func (p *rewindPlan) read(line string) {
-	if m := commonCheckpoint.FindStringSubmatch(line); m != nil {
-		p.common, _ = record.ParseLSN(m[1]) // 0, which is refused, if it can't be read
-	}
-}
-
-// checkRewindsTo refuses a plan that would keep WAL which this server wrote by itself in a recovery
-// that began after the checkpoint. If the server's own WAL had ended before the peer's history left
-// it, pg_rewind mistakes that WAL for the peer's.
-func (p rewindPlan) checkRewindsTo(checkpoint record.LSN) error {
-	if p.common == 0 || p.common > checkpoint {
-		return fmt.Errorf(
-			"pg_rewind would keep WAL that only this server has (it rewinds to %s, not to %s): a clone is needed", p.common,
-			checkpoint)
-	}
-	return nil
-}
-
-// runRewind runs pg_rewind twice. The first is a dry run, so that errors appear before anything has
-// been touched. common, unless it is 0, is the latest checkpoint to which it may rewind.
-func (b *Builder) runRewind(
-	ctx context.Context, d postgres.DataState, peer timelines.Peer, common record.LSN, report postgres.Reporter,
-) error {
+// pgRewind runs the program against the peer.
+func (b *Builder) pgRewind(ctx context.Context, onLine func(string), more ...string) error {
 	// With less memory, the list of files needs a temporary one, which temp_file_limit can forbid.
 	source := b.conf.PeerConninfo("kineshim_rewind", b.dialer.PeerAddress(ctx)) +
 		" dbname=postgres options='-c work_mem=4MB'"
 	args := []string{"-D", b.cfg.DataDir, "--no-ensure-shutdown", "--progress", "--source-server=" + source}
-	var plan rewindPlan
-	onLine := func(step string) func(string) {
-		return func(line string) {
-			plan.read(line)
+	return b.runner.RunCommand(ctx, b.runner.Command(syscall.SIGKILL, "pg_rewind", append(args, more...)...), onLine)
+}
+
+// runRewind begins with a dry run, so that errors appear before anything has been touched.
+func (b *Builder) runRewind(ctx context.Context, d postgres.DataState, peer timelines.Peer, job rewindJob) error {
+	job.report("dry run", 0, 0)
+	plan, err := b.planRewind(ctx)
+	if err != nil {
+		return err
+	}
+
+	switch {
+	case job.recoveredFrom != 0: // the diverged WAL was kept before the recovery
+		err = plan.checkRewindsTo(job.recoveredFrom)
+	case job.onlyIfSmaller && b.prefersClone(ctx, plan):
+		err = postgres.ErrCloneIsSmaller
+	default:
+		err = b.history.KeepDiverged(d, peer)
+	}
+	if err != nil {
+		return err
+	}
+
+	b.log.Info("rewinding", "to", b.cfg.PeerHost(), "timeline", d.Timeline, "bytes", plan.copyBytes)
+	job.report("rewinding", 0, 0)
+	err = b.runDestructive(ctx, d.SystemID, func() error {
+		return b.pgRewind(ctx, func(line string) {
 			if done, total, ok := pgexec.ParseKilobytes(line); ok {
-				report(step, done, total)
+				job.report("rewinding", done, total)
 			}
-		}
-	}
-	report("dry run", 0, 0)
-	if err := b.runner.RunCommand(ctx, b.runner.Command(syscall.SIGKILL, "pg_rewind", append(args, "--dry-run")...),
-		onLine("dry run")); err != nil {
-		return err
-	}
-	if common != 0 { // the diverged WAL was kept before the recovery
-		if err := plan.checkRewindsTo(common); err != nil {
-			return err
-		}
-	} else if err := b.history.KeepDiverged(d, peer); err != nil {
-		return err
-	}
-	b.log.Info("rewinding", "to", b.cfg.PeerHost(), "timeline", d.Timeline)
-	report("rewinding", 0, 0)
-	err := b.runDestructive(ctx, d.SystemID, func() error {
-		return b.runner.RunCommand(ctx, b.runner.Command(syscall.SIGKILL, "pg_rewind", args...), onLine("rewinding"))
+		})
 	})
 	if err != nil {
 		return err

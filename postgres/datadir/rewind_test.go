@@ -24,7 +24,7 @@ func TestRewindPlan_RefusesToKeepRecoveryWAL(t *testing.T) {
 		common, checkpoint record.LSN
 		good               bool
 	}{{0, 100, false}, {101, 100, false}, {100, 100, true}, {50, 100, true}} {
-		if err := (rewindPlan{c.common}).checkRewindsTo(c.checkpoint); (err == nil) != c.good {
+		if err := (rewindPlan{common: c.common}).checkRewindsTo(c.checkpoint); (err == nil) != c.good {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}

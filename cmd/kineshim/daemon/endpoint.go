@@ -87,6 +87,7 @@ func (n *node) buildEndpoint(peer *grpc.ClientConn) error {
 			WitnessLostAfter: n.cfg.Timing.WitnessLostAfter, RestartWait: n.cfg.Timing.RestartWait,
 		},
 		UnpacedScrubs: os.Getenv("KINESHIM_TEST_UNPACED_SCRUBS") == "1",
+		AlwaysRewinds: os.Getenv("KINESHIM_TEST_ALWAYS_REWINDS") == "1",
 		ServerID:      n.id.ServerID, ClusterID: n.id.ClusterID, Members: n.id.Members(), Version: version.Version,
 		Store: voterstore.Store{Node: n.raft}, Postgres: datanode.Server{Server: n.pg}, LostWrites: lost,
 		Disk: &disk.Watch{Dir: n.cfg.DataDir, Data: n.pc.DataDir}, DataDir: n.cfg.DataDir,

@@ -181,8 +181,9 @@ func (p *pool) newRig(t *testing.T, dir string) *rig {
 	}
 	b, err := binaries()
 	if err = errors.Join(err, os.WriteFile(password, []byte(shopPassword+"\n"), 0o600)); err == nil {
-		r.Cluster, err = cluster.New(t.Context(), dir,
-			cluster.Options{Binaries: b, JSONLogs: true, Extra: extra, Mounts: mounts, UnpacedScrubs: !p.pacedScrubs})
+		r.Cluster, err = cluster.New(t.Context(), dir, cluster.Options{
+			Binaries: b, JSONLogs: true, Extra: extra, Mounts: mounts, UnpacedScrubs: !p.pacedScrubs, AlwaysRewinds: cluster.A,
+		})
 	}
 	if err != nil {
 		t.Fatal(errors.Join(err, os.RemoveAll(dir)))

@@ -63,6 +63,9 @@ type Options struct {
 	// UnpacedScrubs makes requested scrubs read without pauses. On saturated cores, that can disarm
 	// failover for a moment. Releases before 0.5.0 ignore it.
 	UnpacedScrubs bool
+	// AlwaysRewinds names a node that rewinds even if a clone would transfer less, as it does in a small
+	// cluster. Tests name A, so that they cover both ways.
+	AlwaysRewinds string
 	// OnDisk makes NewTemp use /var/tmp, because /tmp may be in memory.
 	OnDisk bool
 	// Cgroups are the directories of the cgroups in which nodes run, by node.

@@ -64,6 +64,9 @@ func (c *Cluster) Start(ctx context.Context, node string) error {
 	if c.opts.UnpacedScrubs {
 		cmd.Env = append(cmd.Env, "KINESHIM_TEST_UNPACED_SCRUBS=1")
 	}
+	if node == c.opts.AlwaysRewinds {
+		cmd.Env = append(cmd.Env, "KINESHIM_TEST_ALWAYS_REWINDS=1")
+	}
 
 	p, err := program.StartLogged(cmd, c.LogPath(node), func() error { return c.enterService(node) })
 	if err != nil {
