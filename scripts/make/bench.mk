@@ -7,11 +7,13 @@ bench: setup build ## kineshim beside etcd and kine: QUICK=1 for what is to be r
 	@KINESHIM_BIN_DIR="$(abspath $(BIN))" $(BIN)/peerbench --out $(or $(OUT),bench.jsonl) $(if $(FLUSH),--flush $(FLUSH)) $(if $(AGE),--age $(AGE)) $(if $(SCALE),--scale $(SCALE)) $(if $(STEADY),--steady $(STEADY)) $(if $(filter-out 0,$(QUICK)),--quick) $(if $(BEFORE),--before "$(abspath $(BIN))/before") $(BENCHFLAGS)
 
 .PHONY: t4-bench
-t4-bench: setup build ## kineshim beside k3s's t4 datastore, with a local SeaweedFS: memory, rates and failovers, in 15 minutes; results in OUT=bench.jsonl
+t4-bench: setup build ## kineshim beside etcd and k3s's t4 datastore, with a local SeaweedFS: memory, rates, failovers and handovers, in 20 minutes; results in OUT=bench.jsonl
 	@$(GOBUILD) -o $(BIN)/ ./integration/cmd/peerbench
+	@go -C integration/benchmark/peers build -buildvcs=false -ldflags "-s -w" -o "$(abspath $(BIN))/etcd" go.etcd.io/etcd/server/v3
 	@go -C integration/benchmark/t4 build -buildvcs=false -ldflags "-s -w" -o "$(abspath $(BIN))/upstream-kine" github.com/k3s-io/kine
-	@KINESHIM_BIN_DIR="$(abspath $(BIN))" scripts/with-backup-servers.sh $(BIN)/peerbench --out $(or $(OUT),bench.jsonl) \
-		--systems kineshim,t4 --only idle,create:1,create:64,get:64,kill-leader,freeze-leader $(BENCHFLAGS)
+	@weed=$$(scripts/conda-program.sh seaweedfs weed); \
+		KINESHIM_BIN_DIR="$(abspath $(BIN))" KINESHIM_WEED=$$weed $(BIN)/peerbench --out $(or $(OUT),bench.jsonl) --systems kineshim,t4,etcd-3 \
+		--only idle,create:1,create:64,get:64,kill-leader,freeze-leader,stop-leader,move-leader $(BENCHFLAGS)
 
 .PHONY: traffic-bench
 traffic-bench: setup build ## as root: an idle witness's network traffic, on site and remote, in 3 minutes

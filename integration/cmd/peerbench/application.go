@@ -47,9 +47,9 @@ type application struct {
 	proxied, direct *pgconn.PgConn
 }
 
-// runApplications measures each kineshim in turn. Each gets a new cluster, because a database changes
+// eachApplication measures each kineshim in turn. Each gets a new cluster, because a database changes
 // PostgreSQL's memory sizes, and so the other results.
-func (b *bench) runApplications(ctx context.Context) error {
+func (b *bench) eachApplication(ctx context.Context, op string, measure func(*application) error) error {
 	for _, c := range b.contestants {
 		like, ok := c.system.(*shim)
 		if !ok || c.name == withBackup {
@@ -57,21 +57,24 @@ func (b *bench) runApplications(ctx context.Context) error {
 		}
 
 		a := &application{shim: &shim{binaries: like.binaries, settings: like.settings}, system: c.name}
-		if err := errors.Join(b.runApplication(ctx, a), a.close()); err != nil {
-			return fmt.Errorf("%s: %s: %w", c.name, opApplication, err)
+		if err := errors.Join(a.run(ctx, filepath.Join(b.dir, c.name+"-"+op), measure), a.close()); err != nil {
+			return fmt.Errorf("%s: %s: %w", c.name, op, err)
 		}
 	}
 	return nil
 }
 
-func (b *bench) runApplication(ctx context.Context, a *application) error {
-	if err := a.create(ctx, filepath.Join(b.dir, a.system+"-"+opApplication)); err != nil {
+func (a *application) run(ctx context.Context, dir string, measure func(*application) error) error {
+	if err := a.create(ctx, dir); err != nil {
 		return err
 	}
 	if err := a.openSessions(ctx); err != nil {
 		return err
 	}
+	return measure(a)
+}
 
+func (b *bench) runApplication(ctx context.Context, a *application) error {
 	if err := b.compareCPU(ctx, a); err != nil {
 		return err
 	}

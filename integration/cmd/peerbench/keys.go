@@ -35,6 +35,9 @@ type keys struct {
 	pool [poolKeys]benchmark.Key
 	hot  [mostWorkers]benchmark.Key
 
+	// job has the keys of the operator's jobs.
+	job []benchmark.Key
+
 	fresh atomic.Int64 // numbers the keys to be created
 
 	mu      sync.Mutex // guards created

@@ -40,15 +40,42 @@ func (m *measurement) end() {
 	}
 }
 
-// runLine measures a line on all systems, slice by slice in turn.
+// runLine measures a line as often as requested, and reports each system's medians.
 func (b *bench) runLine(ctx context.Context, l line, t timing) error {
+	all := map[string][]result{}
+	for range b.runs {
+		results, err := b.measureLine(ctx, l, t)
+		if err != nil {
+			return err
+		}
+		for _, r := range results {
+			all[r.System] = append(all[r.System], r)
+		}
+	}
+
+	for _, c := range b.contestants {
+		if len(all[c.name]) == 0 {
+			continue
+		}
+		r := medianOf(all[c.name])
+		b.results = append(b.results, r)
+		if err := b.enc.Encode(r); err != nil {
+			return err
+		}
+		fmt.Fprintln(b.out, r)
+	}
+	return nil
+}
+
+// measureLine measures a line on all systems, slice by slice in turn.
+func (b *bench) measureLine(ctx context.Context, l line, t timing) (results []result, _ error) {
 	var runs []*measurement
 	for _, c := range b.contestants {
 		r := &measurement{contestant: c, l: l, cpu: map[string]time.Duration{}}
 		defer r.end()
 		takesPart, err := r.prepare(ctx)
 		if err != nil {
-			return fmt.Errorf("%s: %w", c.name, err)
+			return nil, fmt.Errorf("%s: %w", c.name, err)
 		}
 		if takesPart {
 			runs = append(runs, r)
@@ -64,14 +91,9 @@ func (b *bench) runLine(ctx context.Context, l line, t timing) error {
 		}
 	}
 	for _, r := range runs {
-		res := r.result(ctx)
-		b.results = append(b.results, res)
-		if err := b.enc.Encode(res); err != nil {
-			return err
-		}
-		fmt.Fprintln(b.out, res)
+		results = append(results, r.result(ctx))
 	}
-	return ctx.Err()
+	return results, ctx.Err()
 }
 
 // prepare creates what a line needs before its first slice. It returns false if the system can't

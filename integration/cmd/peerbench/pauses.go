@@ -33,6 +33,8 @@ var expiringLeases = []int{expiringKeys / 1000, 1}
 // restartable is a system whose members can all be killed and started again.
 type restartable interface {
 	kill() error
+	// stop sends SIGTERM to all members at once, and waits until they have exited.
+	stop(ctx context.Context) error
 	// restart returns when the processes run. It returns the address of one server.
 	restart(ctx context.Context) (string, error)
 }

@@ -46,6 +46,27 @@ func (m *measurement) result(ctx context.Context) result {
 	return out
 }
 
+// medianOf combines the runs of one line. If one of them is void, that is the result.
+func medianOf(runs []result) result {
+	if i := slices.IndexFunc(runs, result.void); i >= 0 {
+		return runs[i]
+	}
+	median := func(field func(result) float64) float64 {
+		var values []float64
+		for _, r := range runs {
+			values = append(values, field(r))
+		}
+		return benchmark.SpreadOf(values).P50
+	}
+
+	out := runs[len(runs)-1]
+	out.OpsPerSec = median(func(r result) float64 { return r.OpsPerSec })
+	out.CPUMicros = median(func(r result) float64 { return r.CPUMicros })
+	out.Latency.P50 = median(func(r result) float64 { return r.Latency.P50 })
+	out.Latency.P99 = median(func(r result) float64 { return r.Latency.P99 })
+	return out
+}
+
 // memoryMB returns the PSS of each component.
 func (c *contestant) memoryMB() map[string]float64 {
 	memory := map[string]float64{}

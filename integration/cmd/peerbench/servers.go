@@ -2,11 +2,16 @@ package main
 
 import (
 	"context"
+	"debug/buildinfo"
 	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"syscall"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -39,6 +44,65 @@ func (s servers) start(dir, name, binary string, args ...string) error {
 	}
 	s[name] = child
 	return nil
+}
+
+// signal implements failable.signalLeader for one server, which start starts.
+func (s servers) signal(
+	ctx context.Context, name string, signal syscall.Signal, start func() error,
+) (restart func() error, _ error) {
+	child := s[name]
+	restart = func() error {
+		if err := killChild(child); err != nil {
+			return err
+		}
+		return start()
+	}
+
+	if signal == syscall.SIGTERM {
+		return restart, terminate(ctx, child)
+	}
+	return restart, syscall.Kill(child.PID, signal)
+}
+
+// terminate waits for a clean exit.
+func terminate(ctx context.Context, child *program.Child) error {
+	if err := syscall.Kill(child.PID, syscall.SIGTERM); err != nil {
+		return err
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, startWithin)
+	defer cancel()
+	select {
+	case <-child.Done:
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("process %d doesn't exit: %w", child.PID, ctx.Err())
+	}
+}
+
+func killChild(child *program.Child) error {
+	return program.KillAll(func() []int {
+		if child.Running() {
+			return []int{child.PID}
+		}
+		return nil
+	}, stopWithin)
+}
+
+// versionsIn names the versions of these modules in a program that `make bench` has built.
+func versionsIn(binary string, modules ...string) (string, error) {
+	info, err := buildinfo.ReadFile(filepath.Join(os.Getenv(cluster.BinDirEnv), binary))
+	if err != nil {
+		return "", err
+	}
+
+	var found []string
+	for _, module := range append([]*debug.Module{&info.Main}, info.Deps...) {
+		if slices.Contains(modules, module.Path) {
+			found = append(found, module.Path+" "+module.Version)
+		}
+	}
+	return strings.Join(found, ", "), nil
 }
 
 func (s servers) processes() map[string][]int {

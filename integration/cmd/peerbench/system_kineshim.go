@@ -12,6 +12,9 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
+
+	"golang.org/x/sync/errgroup"
 
 	"kineshim/integration/harness/cluster"
 )
@@ -59,8 +62,7 @@ func (h *shim) start(ctx context.Context, dir string) error {
 }
 
 func startWithBackup(ctx context.Context, dir string) (system, error) {
-	binDir := os.Getenv(cluster.BinDirEnv)
-	s, err := startKineshim(ctx, dir, binDir, nil)
+	s, err := startKineshim(ctx, dir, os.Getenv(cluster.BinDirEnv), nil)
 	if err != nil {
 		return s, err
 	}
@@ -68,12 +70,7 @@ func startWithBackup(ctx context.Context, dir string) (system, error) {
 	if err := cmp.Or(os.Mkdir(to, 0o777), os.Chmod(to, 0o777)); err != nil { // for the nodes' user
 		return s, err
 	}
-	out, err := exec.CommandContext(ctx, filepath.Join(binDir, "shimctl"), "--socket", s.(*shim).c.SocketPath(cluster.A),
-		"backup", "setup", to, "--same-disk").CombinedOutput()
-	if err != nil {
-		return s, fmt.Errorf("set up the backup: %w: %s", err, out)
-	}
-	return s, nil
+	return s, s.(*shim).shimctl(ctx, "backup", "setup", to, "--same-disk")
 }
 
 func (h *shim) address(ctx context.Context) (string, error) {
@@ -124,7 +121,7 @@ func (h *shim) restart(ctx context.Context) (string, error) {
 	return fmt.Sprintf("127.0.0.1:%d", h.c.ClientPort(cluster.A)), h.c.StartAll(ctx)
 }
 
-func (h *shim) failLeader(ctx context.Context, op string) (restart func() error, _ error) {
+func (h *shim) signalLeader(ctx context.Context, signal syscall.Signal) (restart func() error, _ error) {
 	primary, err := h.c.WaitPrimary(ctx)
 	if err != nil {
 		return nil, err
@@ -136,10 +133,56 @@ func (h *shim) failLeader(ctx context.Context, op string) (restart func() error,
 		}
 		return h.c.Start(ctx, primary)
 	}
-	if op == opFreezeLeader {
+	switch signal {
+	case syscall.SIGSTOP:
 		return restart, h.c.FreezeNode(primary)
+	case syscall.SIGTERM:
+		return func() error { return h.c.Start(ctx, primary) }, h.c.Stop(ctx, primary)
 	}
 	return restart, h.c.KillNode(primary)
+}
+
+func (h *shim) moveLeader(ctx context.Context) error {
+	primary, err := h.c.WaitPrimary(ctx)
+	if err != nil {
+		return err
+	}
+	return h.c.Switchover(ctx, cluster.Other(primary))
+}
+
+func (h *shim) stop(ctx context.Context) error {
+	var stopping errgroup.Group
+	for _, node := range cluster.Nodes {
+		stopping.Go(func() error { return h.c.Stop(ctx, node) })
+	}
+	return stopping.Wait()
+}
+
+// defragment needs one call for both servers.
+func (h *shim) defragment(ctx context.Context) error {
+	address, err := h.address(ctx)
+	if err != nil {
+		return err
+	}
+	return defragmentAt(ctx, address)
+}
+
+// shimctl runs a command on the primary.
+func (h *shim) shimctl(ctx context.Context, args ...string) error {
+	primary, err := h.c.WaitPrimary(ctx)
+	if err != nil {
+		return err
+	}
+	args = append([]string{"--socket", h.c.SocketPath(primary)}, args...)
+	return runCommand(exec.CommandContext(ctx, h.binaries.Shimctl, args...))
+}
+
+// runCommand adds the output to an error.
+func runCommand(cmd *exec.Cmd) error {
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%s: %w: %s", filepath.Base(cmd.Path), err, out)
+	}
+	return nil
 }
 
 // close leaves the directory, which is part of the bench's directory.

@@ -154,25 +154,16 @@ func (h *t4Pair) problem(ctx context.Context) string {
 	return ""
 }
 
-func (h *t4Pair) failLeader(ctx context.Context, op string) (restart func() error, _ error) {
+func (h *t4Pair) signalLeader(ctx context.Context, signal syscall.Signal) (restart func() error, _ error) {
 	leader, err := h.leader(ctx)
 	if err != nil {
 		return nil, err
 	}
-	child := h.servers[t4Names[leader]]
+	return h.signal(ctx, t4Names[leader], signal, func() error { return h.serve(ctx, leader) })
+}
 
-	restart = func() error {
-		if child.Running() {
-			if err := child.Stop(stopWithin); err != nil {
-				return err
-			}
-		}
-		return h.serve(ctx, leader)
-	}
-	if op == opFreezeLeader {
-		return restart, syscall.Kill(child.PID, syscall.SIGSTOP)
-	}
-	return restart, syscall.Kill(child.PID, syscall.SIGKILL)
+func (*t4Pair) versions() (string, error) {
+	return versionsIn("upstream-kine", "github.com/k3s-io/kine", "github.com/t4db/t4")
 }
 
 func (h *t4Pair) close() error { return errors.Join(h.servers.close(), h.s3.Stop()) }
