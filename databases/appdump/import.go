@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"regexp"
 	"sync"
 
@@ -114,7 +113,7 @@ func (d Databases) asScript(ctx context.Context, dump io.Reader) (script io.Read
 			"dump again without -t in docker exec or kubectl exec")
 	}
 
-	output, out, err := os.Pipe()
+	output, out, err := scriptPipe()
 	if err != nil {
 		return nil, nil, err
 	}

@@ -7,6 +7,8 @@ import (
 	"os"
 	"sync"
 
+	"golang.org/x/sys/unix"
+
 	"kineshim/databases/sqlscript"
 	"kineshim/postgres/pgexec"
 	"kineshim/postgres/pgsession"
@@ -21,7 +23,7 @@ func (d Databases) loadRows(ctx context.Context, conninfo, user string, dump io.
 	}
 	defer pgsession.CloseSession(conn)
 
-	output, out, err := os.Pipe()
+	output, out, err := scriptPipe()
 	if err != nil {
 		return err
 	}
@@ -55,4 +57,15 @@ func endOfScript(wait func() error, input io.Reader) io.Reader {
 		}
 		return 0, io.EOF
 	})
+}
+
+// scriptPipeBytes is the most that Linux allows without privileges, by default.
+const scriptPipeBytes = 1 << 20
+
+// scriptPipe lets pg_restore work ahead, while the load waits for PostgreSQL or for the standby.
+func scriptPipe() (output, out *os.File, err error) {
+	if output, out, err = os.Pipe(); err == nil {
+		_, _ = unix.FcntlInt(out.Fd(), unix.F_SETPIPE_SZ, scriptPipeBytes) // a smaller one is only slower
+	}
+	return output, out, err
 }
