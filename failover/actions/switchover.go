@@ -92,6 +92,11 @@ func stopWrites(ctx context.Context, n *datanode.Node) error {
 func handOver(ctx context.Context, n *datanode.Node, to string) error {
 	if to == n.Other { // it must know the reason before it leads
 		peer.Exchange(ctx, n)
+
+		// If both are stopped at once, an offer would only cost this primary its lease, and a crash recovery.
+		if in := &n.View().In; in.Record.Primary == n.Self && in.Peer.Leaving {
+			return state.ErrNotNow
+		}
 	}
 	err := datanode.WithTimeout(ctx, handOverTimeout, func(ctx context.Context) error { return n.Store.HandOver(ctx, to) })
 	if err != nil {
