@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"kineshim/postgres/pgsession"
 	"kineshim/testkit/pgtest"
 )
 
@@ -81,6 +82,7 @@ func (b *bench) runImports(ctx context.Context) (err error) {
 }
 
 func (b *bench) timeImports(ctx context.Context, a *application, peer plainPostgres) error {
+	pgsession.CloseSession(a.direct) // it would block the exchange of the databases
 	load := func() error { return a.shimctl(ctx, "database", "import", "--replace", "shop", peer.dump) }
 
 	var ours, theirs timings
