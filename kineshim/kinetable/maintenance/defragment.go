@@ -28,7 +28,7 @@ const (
 	// moveRows and MoveBytes limit one move of large rows, and so how long a write waits behind its WAL.
 	moveRows, MoveBytes = 500, 2 << 20
 	// windowPages is how many pages are emptied in one transaction.
-	windowPages = 32
+	windowPages = 128
 	// Moving rows is worthwhile if the free space is at least MinGainBytes and 1/minGainShare of the
 	// file.
 	MinGainBytes, minGainShare = 1 << 20, 50
