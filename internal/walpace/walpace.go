@@ -51,6 +51,8 @@ type Rate int
 const (
 	// Fastest adds less than MaxBacklog between two measurements.
 	Fastest Rate = 160
+	// usualLink suits 100 Mbit/s. It is tried before any lower rate, because one measurement can be unlucky.
+	usualLink Rate = 8
 	// Slowest is the least that PostgreSQL allows with a delay of 1 ms, which it extends to at most 4 ms.
 	Slowest Rate = 2
 )
@@ -114,7 +116,7 @@ func (b Backlog) lower(ctx context.Context, rate Rate) Rate {
 
 	if took := time.Since(began); before > MaxBacklog && took > 0 {
 		standbyRate := float64(stored) / 1e6 / took.Seconds()
-		return min(rate/2, Rate(standbyRate*2/3))
+		return min(rate/2, max(Rate(standbyRate*2/3), usualLink))
 	}
 	return rate / 2
 }
