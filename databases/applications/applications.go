@@ -32,6 +32,8 @@ const (
 	// provisionPoll is the interval of checks whether this node has become the primary, which must
 	// have the applications' roles and databases.
 	provisionPoll = 250 * time.Millisecond
+	// awaitPoll is how often a command checks whether they exist.
+	awaitPoll = 10 * time.Millisecond
 	// provisionRetry is the pause after a failure, and provisionTimeout the limit for one attempt.
 	provisionRetry, provisionTimeout = 10 * time.Second, time.Minute
 )
@@ -72,6 +74,8 @@ type Server struct {
 	sortOrder *sortorder.Keeper
 	// wanted is nil unless the relay runs.
 	wanted atomic.Pointer[provision]
+	// wantedChanged has a value if wanted is new.
+	wantedChanged chan struct{}
 	// accounts has the databases in wanted, and their copies.
 	accounts atomic.Pointer[[]pgproxy.Account]
 
@@ -114,6 +118,10 @@ func (s *Server) setDatabases(all []config.Application) {
 	all = config.WithoutCopies(all)
 	if p := s.wanted.Load(); p == nil || !reflect.DeepEqual(p.databases, all) {
 		s.wanted.Store(&provision{databases: all})
+		select {
+		case s.wantedChanged <- struct{}{}:
+		default:
+		}
 	}
 	s.updateRelay()
 }
@@ -170,6 +178,7 @@ func (s *Server) Start(g *lifecycle.Group) (stop func() error, err error) {
 	}
 	s.relay = r
 	s.relayConfig = cfg
+	s.wantedChanged = make(chan struct{}, 1)
 	s.setDatabases(apps.Databases)
 	s.CountConnections(r)
 	s.space = s.newSpaceGuard(r)
@@ -225,7 +234,7 @@ func (s *Server) provisionDatabases(ctx context.Context) error {
 		retryAt  time.Time // zero after a success
 		capacity int
 	)
-	for timers.Sleep(ctx, provisionPoll) {
+	for s.awaitProvisionTurn(ctx) {
 		if now := s.maxConnections(); now != capacity { // PostgreSQL has restarted
 			capacity = now
 			tried = nil
@@ -252,6 +261,16 @@ func (s *Server) provisionDatabases(ctx context.Context) error {
 	return nil
 }
 
+// awaitProvisionTurn returns false if ctx is done.
+func (s *Server) awaitProvisionTurn(ctx context.Context) bool {
+	select {
+	case <-s.wantedChanged:
+	case <-time.After(provisionPoll):
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}
+
 // ErrProvision is part of each error of Provisioned.
 var ErrProvision = errors.New("create the applications' databases")
 
@@ -274,7 +293,7 @@ func (s *Server) AwaitDatabases(ctx context.Context) error {
 		if done, err := s.Provisioned(); done {
 			return err
 		}
-		if !timers.Sleep(ctx, provisionPoll) {
+		if !timers.Sleep(ctx, awaitPoll) {
 			return errors.New("the applications' databases have not been created yet")
 		}
 	}

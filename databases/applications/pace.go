@@ -17,6 +17,8 @@ const (
 	// busyEvery is the time between two measurements while applications send, and idleEvery while they are
 	// only connected. A statement can write for hours without sending more.
 	busyEvery, idleEvery = 25 * time.Millisecond, time.Second
+	// pausedEvery is that time while they wait, which they should only do until the standby has caught up.
+	pausedEvery = 5 * time.Millisecond
 	// maxPause limits the wait before one read, so that an application can always end its transaction.
 	maxPause = 2 * time.Second
 	// lagsAfter is how long the backlog must stay too large to be reported.
@@ -63,15 +65,18 @@ func (p *pacer) pause(ctx context.Context) {
 
 // run measures until ctx is canceled.
 func (p *pacer) run(ctx context.Context) error {
-	for timers.Sleep(ctx, busyEvery) {
+	for next := busyEvery; timers.Sleep(ctx, next); {
 		bounded, cancel := context.WithTimeout(ctx, idleEvery)
 		b, err := p.measure(bounded)
 		if cancel(); err != nil { // applications aren't held for what is unknown; other checks report a failing server
 			b = replication.Backlog{}
 		}
 		if p.note(b) {
+			next = pausedEvery
 			continue
 		}
+
+		next = busyEvery
 		select {
 		case <-p.sent:
 		case <-ctx.Done():
