@@ -3,13 +3,16 @@ package lab
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"kineshim/integration/harness/cluster"
@@ -27,6 +30,8 @@ var bulkRows = []Row{
 		"stays paired; no write waits for 2 s", "A", copiesDatabaseOverSlowLink},
 	{"93d", "an application loads rows over a 100 Mbit/s link, after silence and after small queries",
 		"stays paired; no write waits for 2 s", "A", loadsRowsOverSlowLink},
+	{"93e", "defragmentations over a 100 Mbit/s link, and while B's WAL writes stall for 300 ms at a time",
+		"stays paired; no write waits for 2 s", "A", defragmentsBesideSlowStandby},
 }
 
 const (
@@ -141,6 +146,22 @@ func loadsRowsOverSlowLink(t *Trial) {
 	})
 }
 
+func defragmentsBesideSlowStandby(t *Trial) {
+	t.Load.Jumped.Store(true) // its watches may get a compaction error, and restart
+	maintenance := etcdserverpb.NewMaintenanceClient(t.Clients[t.A].ActiveConnection())
+
+	for _, slow := range []func() (heal func()){t.slowLink, t.slowStandbyDisk} {
+		const keys, rowBytes = 7000, 1500
+		revision := t.putRandom(3*keys, rowBytes, keys)
+		t.besideSlowStandby("the defragmentation", slow, func() {
+			_, err := t.Clients[t.A].Compact(t.ctx, revision)
+			t.Must(err)
+			_, err = maintenance.Defragment(t.ctx, &etcdserverpb.DefragmentRequest{})
+			t.Must(err)
+		})
+	}
+}
+
 // withUnpacedScrubs makes scrubs as fast as those that follow a symptom.
 func withUnpacedScrubs(ctx context.Context, dir string, o *cluster.Options) error {
 	o.UnpacedScrubs = true
@@ -191,18 +212,50 @@ func (t *Trial) superuser(node string) *pgconn.PgConn {
 	return conn
 }
 
-// overSlowLink runs work after a checkpoint, while A can send only linkBytesPerSecond. That must delay
-// no write for long, and A must stay paired.
-func (t *Trial) overSlowLink(what string, work func()) {
+// slowLink lets A send only linkBytesPerSecond.
+func (t *Trial) slowLink() (heal func()) {
+	_, err := t.Net.Run(t.A, "", "tc", "qdisc", "add", "dev", testnet.Interface, "root",
+		"tbf", "rate", fmt.Sprint(8*linkBytesPerSecond, "bit"), "burst", "256kb", "latency", "10ms")
+	t.Must(err)
+
+	return func() {
+		_, err := t.Net.Run(t.A, "", "tc", "qdisc", "del", "dev", testnet.Interface, "root")
+		t.Must(err)
+	}
+}
+
+// slowStandbyDisk keeps stopping the process that writes B's WAL, as slow flushes would.
+func (t *Trial) slowStandbyDisk() (heal func()) {
+	const stalled, running = 300 * time.Millisecond, 30 * time.Millisecond
+	pid, err := t.Find(t.B, "walreceiver")
+	t.Must(err)
+
+	ctx, stop := context.WithCancel(t.ctx)
+	var stalls sync.WaitGroup
+	stalls.Go(func() {
+		for err == nil && wait.For(ctx, running) {
+			err = syscall.Kill(pid, syscall.SIGSTOP)
+			wait.For(ctx, stalled)
+			err = errors.Join(err, syscall.Kill(pid, syscall.SIGCONT))
+		}
+	})
+	return func() {
+		stop()
+		stalls.Wait()
+		t.Must(err)
+	}
+}
+
+func (t *Trial) overSlowLink(what string, work func()) { t.besideSlowStandby(what, t.slowLink, work) }
+
+// besideSlowStandby runs work after a checkpoint. It must delay no write for long, and A must stay paired.
+func (t *Trial) besideSlowStandby(what string, slow func() (heal func()), work func()) {
 	t.query(t.A, "CHECKPOINT")
 	t.armedWith(t.A)
 	const soloDecision = `"command":"solo"`
 	wentSolo := t.lastLine(t.A, soloDecision)
 
-	_, err := t.Net.Run(t.A, "", "tc", "qdisc", "add", "dev", testnet.Interface, "root",
-		"tbf", "rate", fmt.Sprint(8*linkBytesPerSecond, "bit"), "burst", "256kb", "latency", "10ms")
-	t.Must(err)
-
+	heal := slow()
 	began := time.Now()
 	wal := t.measureWAL(func() {
 		work()
@@ -216,14 +269,12 @@ func (t *Trial) overSlowLink(what string, work func()) {
 		t.Failf("%s wrote too little WAL to test anything", what)
 	}
 	if wal.peakBacklog > bulkBacklogAtMost {
-		t.Failf("%s wrote WAL faster than the link could carry it", what)
+		t.Failf("%s wrote WAL faster than the standby could store it", what)
 	}
 	if line := t.lastLine(t.A, soloDecision); line != wentSolo {
 		t.Failf("%s made %s go solo: %s", what, t.A, line)
 	}
-
-	_, err = t.Net.Run(t.A, "", "tc", "qdisc", "del", "dev", testnet.Interface, "root")
-	t.Must(err)
+	heal()
 }
 
 // walUsage is in bytes. peakBacklog is the most that the standby has lacked.
