@@ -176,8 +176,14 @@ func TestDatabaseCommand_CreateListDrop(t *testing.T) {
 
 func TestDatabaseCommand_SlowCreateIsNoFailure(t *testing.T) {
 	r, primary, standby := startDatabaseCLI(t)
-	_, session := standby.create("legacy")
-	_, err := session.Exec(t.Context(), "BEGIN; ALTER ROLE legacy PASSWORD 'uncommitted'") // create updates all roles
+	standby.create("legacy --extension citext")
+
+	// create checks all databases' extensions. An application's own locks would only delay it for 3 s.
+	dsn, err := r.SuperuserDSN(primary.node)
+	must(t, err)
+	session, err := pgx.Connect(t.Context(), dsn+" dbname=legacy")
+	must(t, err)
+	_, err = session.Exec(t.Context(), "BEGIN; LOCK pg_catalog.pg_extension")
 	must(t, err)
 
 	var out bytes.Buffer
