@@ -216,12 +216,17 @@ func TestAlone_NotifiesOtherVoters(t *testing.T) {
 	}
 }
 
-// manyCommandsOf commits a command through the named leader, while there are two histories.
+// manyCommandsOf commits a command through the named leader, while there are two histories. With only the
+// witness, that node steps down after any stall of the machine, and is elected again.
 func (c *testCluster) manyCommandsOf(name string) {
 	c.t.Helper()
-	r, _ := c.node(name).Record()
-	if err := c.node(name).Propose(c.t.Context(),
-		record.Command{Kind: record.Pause, Epoch: r.Epoch, By: name}); err != nil {
+	var err error
+	testenv.Until(c.t, name+" leads", func() bool {
+		r, _ := c.node(name).Record()
+		err = c.node(name).Propose(c.t.Context(), record.Command{Kind: record.Pause, Epoch: r.Epoch, By: name})
+		return !errors.Is(err, ErrNotLeader)
+	})
+	if err != nil {
 		c.t.Fatal(err)
 	}
 }
