@@ -33,13 +33,12 @@ func (b Backlog) Wait(ctx context.Context) { b.waitBelow(ctx, MaxBacklog) }
 
 // waitBelow returns the last measurement.
 func (b Backlog) waitBelow(ctx context.Context, limit int64) int64 {
-	began := time.Now()
-	for {
-		bounded, cancel := context.WithTimeout(ctx, patience)
-		bytes := b(bounded)
-		cancel()
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
 
-		if bytes <= limit || time.Since(began) >= patience || !timers.Sleep(ctx, poll) {
+	for {
+		bytes := b(ctx)
+		if bytes <= limit || !timers.Sleep(ctx, poll) {
 			return bytes
 		}
 	}
