@@ -72,12 +72,7 @@ func terminate(ctx context.Context, child *program.Child) error {
 
 	ctx, cancel := context.WithTimeout(ctx, startWithin)
 	defer cancel()
-	select {
-	case <-child.Done:
-		return nil
-	case <-ctx.Done():
-		return fmt.Errorf("process %d doesn't exit: %w", child.PID, ctx.Err())
-	}
+	return child.Wait(ctx)
 }
 
 func killChild(child *program.Child) error {
