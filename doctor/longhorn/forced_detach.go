@@ -17,7 +17,7 @@ import (
 
 const (
 	restartK3s   = "sudo shimctl maintenance restart --k3s"
-	detachManual = "docs/reference/moving-pods.md#a-failed-agent"
+	detachManual = "docs/set-up/workloads.md#a-failed-agent"
 	detachHazard = "if a node is cut off, Kubernetes may detach its volumes by force after about 11 minutes, " +
 		"and that node's writes are lost"
 )

@@ -149,7 +149,7 @@ func checkSingleEndpoint(k kubernetes, page *Page) {
 // RKE2 mounts the three files one by one, and k0s reads them as another user. curl stands in for the
 // API server: like that, it reads them for each connection.
 func TestK3s_OtherDistributionsKeepTheirCertificate(t *testing.T) {
-	s, page := New(t, WithPostgres), ReadPage(t, "docs/reference/k3s-options.md")
+	s, page := New(t, WithPostgres), ReadPage(t, "docs/set-up/k3s.md")
 	s.InstallPackages()
 	s.CreateCluster("--vip " + VIP)
 	for _, h := range s.Servers() {

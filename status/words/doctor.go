@@ -86,7 +86,7 @@ var doctorEntries = entries{
 	},
 	healthcode.K3sMisconfigured: {
 		Meaning: "k3s's options don't suit two servers.",
-		Remedy:  "[Correct them](../reference/k3s-options.md), and restart k3s.",
+		Remedy:  "[Correct them](../set-up/k3s.md), and restart k3s.",
 	},
 	healthcode.K3sFilesDiffer: {
 		Meaning: "k3s's tokens or files don't match the datastore.",

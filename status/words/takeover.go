@@ -46,7 +46,7 @@ var takeoverEntries = entries{
 			"`kineshim/single-replica=true`.",
 	},
 	healthcode.PodsNotHeld: {
-		Meaning: "Kubernetes has refused the change that [holds a pod](../reference/moving-pods.md#held-pods). Five " +
+		Meaning: "Kubernetes has refused the change that [holds a pod](../set-up/workloads.md#held-pods). Five " +
 			"minutes after its server fails, that pod may run twice, or start without its files.",
 		Remedy: "Let your admission policy allow changes to a pod's `tolerationSeconds`.",
 	},
@@ -143,7 +143,7 @@ func unheldPods(c health.Condition, p observed.UnheldPods) health.Condition {
 		Do("on " + c.Subject + ": if an admission policy refuses the patch, " +
 			"let it allow changes to a pod's tolerationSeconds").
 		OrElse("on " + c.Subject + ": or set the limits in the pod template: " +
-			"see docs/reference/moving-pods.md#held-pods")
+			"see docs/set-up/workloads.md#held-pods")
 }
 
 func missingImages(c health.Condition, p observed.MissingImages) health.Condition {
