@@ -11,7 +11,7 @@ import (
 )
 
 // Metrics is what monitoring learns about a node. It is never modified once published.
-// CONTRIBUTING.md lists the steps for a new one.
+// status/EXTENDING.md lists the steps for a new one.
 type Metrics struct {
 	// At is when the agent last decided. If that was seconds ago, the agent hangs, and the rest
 	// can't be relied on.

@@ -1,6 +1,6 @@
 // Command releasecheck is make release-check. It runs the long tests of plan.go that have no valid
 // result yet, and records each result as soon as it is known. So it may be killed at any time, and
-// resumes in any clone that has the results file. CONTRIBUTING.md describes its use.
+// resumes in any clone that has the results file. integration/RELEASE.md describes its use.
 package main
 
 import (
