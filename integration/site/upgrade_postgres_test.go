@@ -11,7 +11,6 @@ import (
 func TestUpgradePostgres_WithDebianInPlace(t *testing.T) {
 	s := New(t, WithPostgres)
 	page := ReadSection(t, "docs/operate/upgrade.md", "PostgreSQL and the OS")
-	rare := ReadSection(t, upgradeDetailsPage, "Major upgrades of PostgreSQL")
 	s.InstallPackages()
 	s.CreateCluster("--vip " + VIP)
 	for _, h := range s.Servers() { // the user's answers
@@ -61,13 +60,13 @@ func TestUpgradePostgres_WithDebianInPlace(t *testing.T) {
 	check("upgraded", "17")
 
 	_, standby = s.Primary()
-	standby.Run(rare.Block("--to 15"), "armed")
+	standby.Run(page.Block("--to 15"), "armed")
 	check("downgraded", "15")
 
 	// As after a reinstallation, only the standby has the new version.
 	primary, standby = s.Primary()
 	primary.Run("apt-get purge -y postgresql-17 postgresql-client-17")
-	standby.Run(rare.Command("--solo"))
+	standby.Run(page.Command("--solo"))
 	standby.CheckKey("downgraded", "kept")
 	primary.Run(install)
 	check("upgraded without a standby", "17")
@@ -78,5 +77,4 @@ func TestUpgradePostgres_WithDebianInPlace(t *testing.T) {
 	}
 	check("cleaned up", "17")
 	page.RequireAllUsed()
-	rare.RequireAllUsed()
 }

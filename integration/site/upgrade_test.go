@@ -7,13 +7,10 @@ import (
 	"kineshim/integration/e2e/upgrade"
 )
 
-const upgradeDetailsPage = "docs/reference/upgrades.md"
-
 // A cluster from the previous release's packages is upgraded, rolled back and upgraded again, under
 // Kubernetes.
 func TestUpgrade_FromPackagesOfPreviousRelease(t *testing.T) {
 	s, page := New(t, WithPostgres), ReadPage(t, "docs/operate/upgrade.md", "PostgreSQL and the OS")
-	details := ReadPage(t, upgradeDetailsPage, "Major upgrades of PostgreSQL")
 	previous, previousPackages := upgrade.Previous.Name, s.buildPreviousPackages()
 	packages := map[*Host]string{s.Node1: "kineshim", s.Node2: "kineshim", s.Witness: "raftwitness"}
 	onAll := func(command func(name string) string, prints ...string) {
@@ -45,15 +42,15 @@ token: a-token-for-this-test
 		t.Helper()
 		check := func(prints ...string) {
 			t.Helper()
-			s.Node1.Until(details.Command("upgrade-check"), prints...)
+			s.Node1.Until(page.Command("upgrade-check"), prints...)
 		}
 		primary, standby := s.Primary()
 		check(previous+"  to be upgraded to", "next: on witness: install raftwitness")
 		s.Witness.Run(page.Command("restart raftwitness"))
 		check("next: on " + standby.Name)
-		standby.Run(strings.ReplaceAll(details.Block("promote node2"), "node2", standby.Name))
+		standby.Run(strings.ReplaceAll(page.Block("promote node2"), "node2", standby.Name))
 		check("next: on " + primary.Name)
-		primary.Run(details.Command("restart kineshim"))
+		primary.Run(page.Command("restart kineshim"))
 		check("the upgrade is finished")
 		s.Node1.CheckApplication()
 	}
@@ -77,11 +74,10 @@ token: a-token-for-this-test
 
 	onAll(func(name string) string { return page.Command("install -y " + name) }, "the old version runs until")
 	restartByHand()
-	s.Node1.Run(details.Command("upgrade-finish"), "already finished")
+	s.Node1.Run(page.Command("upgrade-finish"), "already finished")
 	s.Node1.CheckApplication()
 	s.Node1.Run("systemctl show -p NRestarts k3s", "NRestarts=0")
 
 	s.RequireNetworksUnchanged("the upgrade")
 	page.RequireAllUsed("maintenance restart") // see TestUpdates_UpgradeRunningDaemons
-	details.RequireAllUsed()
 }
