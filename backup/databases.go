@@ -123,6 +123,16 @@ func (s *session) dumpAll(ctx context.Context, revision int64, p progress) error
 	})
 }
 
+// dumpOnly dumps one database, if it is configured.
+func (s *session) dumpOnly(ctx context.Context, wanted string, p progress) error {
+	return s.eachDatabase(func(name string, _ databaseState) error {
+		if name != wanted {
+			return nil
+		}
+		return s.dumpDatabase(ctx, &pb.DumpRequest{Name: name}, "", 0, p)
+	})
+}
+
 // dumpDatabase dumps a database unless it is still at that version. Revision 0 is the present one.
 func (s *session) dumpDatabase(
 	ctx context.Context, r *pb.DumpRequest, unless string, revision int64, p progress,

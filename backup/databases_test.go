@@ -51,6 +51,18 @@ func TestManager_DumpThatDoesNotLoadIsItsOwnProblem(t *testing.T) {
 	}, hourly)
 }
 
+func TestManager_DumpsOnlyTheRequestedDatabase(t *testing.T) {
+	simulate(t, farAway, func(c *cluster) {
+		for name, dumps := range map[string]int{"shop": 1, "wiki": 0} {
+			request := &pb.RunBackupRequest{Job: pb.RunBackupRequest_SNAPSHOT, Database: name}
+			if err := c.b.manager.Load().run(request, discard{ctx: c.Context()}, true); err != nil {
+				c.Fatalf("dump %s: %v", name, err)
+			}
+			c.expect(map[string]int{"database": dumps, "snapshot": 0})
+		}
+	})
+}
+
 func TestManager_NodeThatDoesNotUploadProvesThatItCould(t *testing.T) {
 	simulate(t, farAway, func(c *cluster) {
 		c.a.destination.Store(readOnly)

@@ -140,6 +140,9 @@ func (s *session) do(ctx context.Context, r *pb.RunBackupRequest, p progress) er
 		return err
 	}
 	defer s.working.release()
+	if job == pb.RunBackupRequest_SNAPSHOT && r.GetDatabase() != "" {
+		return s.dumpOnly(ctx, r.GetDatabase(), p)
+	}
 	if job == pb.RunBackupRequest_SNAPSHOT {
 		return s.backUpAll(ctx, p)
 	}

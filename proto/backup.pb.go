@@ -337,6 +337,7 @@ type RunBackupRequest struct {
 	Job           RunBackupRequest_Job   `protobuf:"varint,1,opt,name=job,proto3,enum=kineshim.v1.RunBackupRequest_Job" json:"job,omitempty"`
 	Rows          bool                   `protobuf:"varint,2,opt,name=rows,proto3" json:"rows,omitempty"`                                          // VERIFY also loads the dumps' rows, not only their schemas
 	DumpsOnlyWarn bool                   `protobuf:"varint,3,opt,name=dumps_only_warn,json=dumpsOnlyWarn,proto3" json:"dumps_only_warn,omitempty"` // VERIFY succeeds even if a dump doesn't load
+	Database      string                 `protobuf:"bytes,4,opt,name=database,proto3" json:"database,omitempty"`                                   // SNAPSHOT dumps only this database
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -390,6 +391,13 @@ func (x *RunBackupRequest) GetDumpsOnlyWarn() bool {
 		return x.DumpsOnlyWarn
 	}
 	return false
+}
+
+func (x *RunBackupRequest) GetDatabase() string {
+	if x != nil {
+		return x.Database
+	}
+	return ""
 }
 
 type BackupProgress struct {
@@ -831,11 +839,12 @@ const file_backup_proto_rawDesc = "" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x1b\n" +
 	"\tsame_disk\x18\x03 \x01(\bR\bsameDisk\"*\n" +
 	"\x12TestBackupResponse\x12\x14\n" +
-	"\x05notes\x18\x01 \x03(\tR\x05notes\"\xaf\x01\n" +
+	"\x05notes\x18\x01 \x03(\tR\x05notes\"\xcb\x01\n" +
 	"\x10RunBackupRequest\x123\n" +
 	"\x03job\x18\x01 \x01(\x0e2!.kineshim.v1.RunBackupRequest.JobR\x03job\x12\x12\n" +
 	"\x04rows\x18\x02 \x01(\bR\x04rows\x12&\n" +
-	"\x0fdumps_only_warn\x18\x03 \x01(\bR\rdumpsOnlyWarn\"*\n" +
+	"\x0fdumps_only_warn\x18\x03 \x01(\bR\rdumpsOnlyWarn\x12\x1a\n" +
+	"\bdatabase\x18\x04 \x01(\tR\bdatabase\"*\n" +
 	"\x03Job\x12\t\n" +
 	"\x05FLUSH\x10\x00\x12\f\n" +
 	"\bSNAPSHOT\x10\x01\x12\n" +

@@ -133,11 +133,11 @@ func explainBackupError(n *client.Node, err error) error {
 }
 
 // updateBackup is runBackup for a node that may be nil, or have no backup.
-func updateBackup(ctx context.Context, a *command.App, n *client.Node, job proto.RunBackupRequest_Job) error {
+func updateBackup(ctx context.Context, a *command.App, n *client.Node, job *proto.RunBackupRequest) error {
 	if n == nil || n.Status.GetBackup() == nil {
 		return nil
 	}
-	return runBackup(ctx, a, n, &proto.RunBackupRequest{Job: job})
+	return runBackup(ctx, a, n, job)
 }
 
 // backupSource has the flags of the commands that read a backup.
@@ -217,7 +217,7 @@ func flushBackup(ctx context.Context, a *command.App, n *client.Node) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
-	switch err := updateBackup(ctx, a, n, proto.RunBackupRequest_FLUSH); {
+	switch err := updateBackup(ctx, a, n, &proto.RunBackupRequest{Job: proto.RunBackupRequest_FLUSH}); {
 	case err == nil:
 	case outage:
 		fmt.Fprintln(a.Stderr, "shimctl: warning: the datastore is unavailable, so the backup may lack its last changes")

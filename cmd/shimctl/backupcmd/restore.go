@@ -87,7 +87,7 @@ has the same login, and isn't backed up. Remove it with shimctl database drop.`,
 
 // prepareRestore asks for the phrase, and then runs the job that makes the restore reversible.
 func prepareRestore(ctx context.Context, a *command.App, n *client.Node, o backupRestoreOptions, phrase string,
-	job proto.RunBackupRequest_Job) error {
+	job *proto.RunBackupRequest) error {
 	if !o.yes {
 		if err := a.Confirm(ctx, phrase); err != nil {
 			return err
@@ -125,7 +125,8 @@ func restoreBackup(ctx context.Context, a *command.App, b *openedBackup, o backu
 	}
 	fmt.Fprint(a.Stdout, "  Volumes and application databases stay as they are.\n",
 		transfercmd.ClockWarning(r.Header, time.Now()), transfercmd.RunningK3sWarning(ctx, a, b.node))
-	if err := prepareRestore(ctx, a, b.node, o, transfercmd.ReplacePhrase, proto.RunBackupRequest_FLUSH); err != nil {
+	flush := &proto.RunBackupRequest{Job: proto.RunBackupRequest_FLUSH}
+	if err := prepareRestore(ctx, a, b.node, o, transfercmd.ReplacePhrase, flush); err != nil {
 		return err
 	}
 	return transfercmd.RestoreContent(ctx, a, b.node, &r.Content, r.Size)
@@ -194,7 +195,8 @@ func restoreDatabase(ctx context.Context, a *command.App, b *openedBackup, name 
 	request.AllowPartial = o.allowPartial
 	fmt.Fprintf(a.Stdout, "Restore the database %s from its dump of %s.\n  ALL CHANGES to it since then will be lost, "+
 		"and its connections closed.\n", name, catalog.Format(e.Time))
-	if err := prepareRestore(ctx, a, b.node, o, "replace "+name, proto.RunBackupRequest_SNAPSHOT); err != nil {
+	dump := &proto.RunBackupRequest{Job: proto.RunBackupRequest_SNAPSHOT, Database: name}
+	if err := prepareRestore(ctx, a, b.node, o, "replace "+name, dump); err != nil {
 		return err
 	}
 	result, err := uploadDump(ctx, a, b, e, request)
@@ -207,7 +209,7 @@ func restoreDatabase(ctx context.Context, a *command.App, b *openedBackup, name 
 		fmt.Fprintf(a.Stderr, "shimctl: warning: %v; run shimctl verify\n", err)
 	}
 	// Otherwise, a recovery on new machines would bring the replaced content back.
-	if err := updateBackup(ctx, a, b.node, proto.RunBackupRequest_SNAPSHOT); err != nil {
+	if err := updateBackup(ctx, a, b.node, dump); err != nil {
 		return errors.Join(partial,
 			fmt.Errorf("the backup still has the content from before: run shimctl backup now: %w", err))
 	}
