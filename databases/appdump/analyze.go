@@ -26,7 +26,7 @@ func (d Databases) analyze(ctx context.Context, conninfo, user string) error {
 	})
 
 	// An expression in the application's own statistics may fail. That must not prevent a restore.
-	if err == nil || (isStatementError(err) && ctx.Err() == nil) {
+	if err == nil || (isDumpsFault(err) && ctx.Err() == nil) {
 		return nil
 	}
 	return fmt.Errorf("collect statistics: %w", err)

@@ -2,6 +2,7 @@ package appdump
 
 import (
 	"bytes"
+	"strings"
 	"testing"
 
 	. "kineshim/postgres/pgfixture"
@@ -19,4 +20,17 @@ func TestRestore_CollectsStatistics(t *testing.T) {
 	}
 
 	Check(t, "restore although ANALYZE fails", restore(ctx, d, "shop", bytes.NewReader(dump(t, ctx, d))))
+}
+
+func TestRestore_FailsIfTheDiskFillsDuringAnalyze(t *testing.T) {
+	ctx := Context(t)
+	n := primaryWithShop(t, ctx)
+	d := databases(n, true)
+	login(t, ctx, n, shop, `CREATE FUNCTION fill(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS
+		'BEGIN RAISE disk_full; END'; CREATE STATISTICS failing ON (fill(n)) FROM t`)
+
+	err := restore(ctx, d, "shop", bytes.NewReader(dump(t, ctx, d)))
+	if err == nil || !strings.Contains(err.Error(), "53100") {
+		t.Errorf("restore() = %v; want the SQLSTATE of a full disk", err)
+	}
 }

@@ -35,6 +35,9 @@ func (d Databases) RestoreCopy(
 		if skipped, err = d.load(ctx, conninfo, a, dump, true); err != nil {
 			return err
 		}
+		if err := d.analyze(ctx, conninfo, a.User); err != nil {
+			return err
+		}
 		if !d.IsPrimary() {
 			return fmt.Errorf("%w: run this again on the new primary", postgres.ErrNotPrimary)
 		}

@@ -113,11 +113,14 @@ func isDumpsFault(err error) bool {
 	return (exited || isStatementError(err)) && !interrupted.MatchString(err.Error())
 }
 
-// isStatementError reports whether a statement has failed in a session that continues.
+// isStatementError reports whether a statement has failed by its own fault, in a session that continues.
 func isStatementError(err error) bool {
 	refusal, ok := errors.AsType[*pgconn.PgError](err)
-	return ok && refusal.SeverityUnlocalized == "ERROR"
+	return ok && refusal.SeverityUnlocalized == "ERROR" && !serverFault.MatchString(refusal.Code)
 }
+
+// serverFault matches the SQLSTATEs of insufficient resources, a cancellation, and I/O errors.
+var serverFault = regexp.MustCompile(`^5[378]`)
 
 // interrupted matches errors that come from the server's state, not from the dump. The first are
 // libpq's, in English; the others are the C library's.
