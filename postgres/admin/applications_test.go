@@ -41,8 +41,7 @@ func TestEnsureApplication_GivesUpOnApplicationsLock(t *testing.T) {
 	defer pgsession.CloseSession(conn)
 	Check(t, "lock the role", pgsession.Execute(ctx, conn, `BEGIN; ALTER ROLE shop PASSWORD 'another password'`))
 
-	const lockNotAvailable = "55P03"
-	if err := a.EnsureApplication(ctx, shop, "long password"); pgsession.SQLState(err) != lockNotAvailable {
+	if err := a.EnsureApplication(ctx, shop, "long password"); pgsession.SQLState(err) != pgsession.LockNotAvailable {
 		t.Errorf("EnsureApplication() = %v, want a lock timeout", err)
 	}
 }

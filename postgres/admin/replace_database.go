@@ -22,8 +22,6 @@ const (
 	// Waiting sessions get it in turn.
 	stagingLock = `BEGIN; SET LOCAL statement_timeout = 0; SET LOCAL lock_timeout = %d;
 		SELECT pg_advisory_lock(hashtext('` + postgres.Staging + `')); COMMIT`
-	// lockNotAvailable is the SQLSTATE of an expired lock_timeout.
-	lockNotAvailable = "55P03"
 	// cleanupTimeout limits dropping the staging database, which needs a checkpoint.
 	cleanupTimeout = time.Minute
 	// disconnectPoll is the interval at which sessions that block the exchange are disconnected.
@@ -86,7 +84,7 @@ func (ad *Admin) withStaging(ctx context.Context, a postgres.Application, wait t
 	}
 	defer pgsession.CloseSession(control)
 	switch err := pgsession.Execute(ctx, control, fmt.Sprintf(stagingLock, wait.Milliseconds())); {
-	case pgsession.SQLState(err) == lockNotAvailable:
+	case pgsession.SQLState(err) == pgsession.LockNotAvailable:
 		return errStagingInUse
 	case err != nil:
 		return err

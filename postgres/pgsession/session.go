@@ -143,6 +143,9 @@ func SQLState(err error) string {
 	return ""
 }
 
+// LockNotAvailable is the SQLSTATE of an expired lock_timeout.
+const LockNotAvailable = "55P03"
+
 // WrongPassword is the SQLSTATE of a refused login.
 const WrongPassword = "28P01"
 

@@ -126,7 +126,7 @@ func (b *builder) rebuildEach(ctx context.Context, indexes []index) error {
 		if isFirstFailure || hasDuplicates {
 			reported = fmt.Errorf("index %s: %w", i.Name, err)
 		}
-		if ctx.Err() != nil || pgsession.SQLState(err) == lockNotAvailable { // the others would wait too
+		if ctx.Err() != nil || pgsession.SQLState(err) == pgsession.LockNotAvailable { // the others would wait too
 			break
 		}
 	}
@@ -137,7 +137,7 @@ func (b *builder) rebuildEach(ctx context.Context, indexes []index) error {
 	return errors.Join(reported, b.dropLeftovers(ctx, nil))
 }
 
-const lockNotAvailable, uniqueViolation = "55P03", "23505"
+const uniqueViolation = "23505"
 
 func (b *builder) checkHeaps(ctx context.Context, indexes []index) error {
 	var heaps []string
