@@ -71,7 +71,7 @@ ETCDCTL_USER and ETCDCTL_PASSWORD.`,
 	cmd.Flags().BoolVar(&o.replace, "replace", false, "replace existing keys; asks for confirmation")
 	cmd.Flags().BoolVar(&o.yes, "yes", false, "with --replace: skip the confirmation")
 	cmd.Flags().BoolVar(&o.incomplete, "incomplete", false,
-		"import even if SOURCE lacks objects that every Kubernetes cluster has")
+		"import even if SOURCE lacks its newest changes, or has no namespaces")
 	cmd.Flags().StringVar(&o.access.CA, "cacert", "", "CA certificate `file` for verifying SOURCE")
 	cmd.Flags().StringVar(&o.access.Cert, "cert", "", "client certificate `file` for SOURCE")
 	cmd.Flags().StringVar(&o.access.Key, "key", "", "client key `file` for SOURCE")
@@ -94,10 +94,11 @@ func importFrom(ctx context.Context, a *command.App, name string, o importOption
 	}
 	defer copied.Close()
 	fmt.Fprint(a.Stdout, renderCopy(copied, src))
-	if err := copied.CheckComplete(src); err != nil && !o.incomplete && !o.dryRun {
-		return exitcode.Errorf(exitcode.Unsafe, "%w\n%s", err, unchanged)
-	} else if err != nil {
-		fmt.Fprintf(a.Stdout, "\nWarning: %v\n", err)
+	if lacks := errors.Join(copied.CheckComplete(src), src.CheckUnreadWrites()); lacks != nil {
+		if !o.incomplete && !o.dryRun {
+			return exitcode.Errorf(exitcode.Unsafe, "%w\n%s", lacks, unchanged)
+		}
+		fmt.Fprintf(a.Stdout, "\nWarning: %v\n", lacks)
 	}
 	fmt.Fprint(a.Stdout, ClockWarning(copied.Header, time.Now()))
 	if o.dryRun {

@@ -189,6 +189,21 @@ func TestImport_RefusesIncompleteSource(t *testing.T) {
 	shimctl.Invoke(t, s, "", "import", "--incomplete", few).Expect(t, exitcode.OK, "Warning: ", "all 2 keys")
 }
 
+func TestImport_RefusesADamagedWAL(t *testing.T) {
+	n := &takingNode{}
+	s := serveTaking(t, n)
+	file := stateDB(t, "/registry/namespaces/default")
+	if err := os.WriteFile(file+"-wal", make([]byte, 9000), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	shimctl.Invoke(t, s, "", "import", file).Expect(t, exitcode.Unsafe, "no valid header", "stderr: add --incomplete")
+	if first, _ := n.got(); first != nil {
+		t.Error("something was sent")
+	}
+	shimctl.Invoke(t, s, "", "import", "--incomplete", file).Expect(t, exitcode.OK, "Warning: ")
+}
+
 func TestImport_Failures(t *testing.T) {
 	path := stateDB(t, k3sKeys()...)
 	full := &takingNode{restoreControl: &restoreControl{after: 1,

@@ -47,6 +47,8 @@ type Source struct {
 	Warnings []string
 	// UnreadKeys, set by AddEtcdWAL, has the first key of each write that it couldn't add.
 	UnreadKeys []string
+	// BrokenWAL, set by OpenSQLite, means that the files show that changes are missing. A warning says how.
+	BrokenWAL bool
 	// Original is for the caller to set if it knows that the files are k3s's own, and no copy. A missing
 	// WAL then means that SQLite has deleted it, at a clean shutdown.
 	Original bool

@@ -105,15 +105,15 @@ func (s *Source) applyWAL(ctx context.Context, read *fileStates) (*io.SectionRea
 		return nil, fmt.Errorf("read %s: %w", name, err)
 	}
 	if log.Defect != "" {
-		s.warn("%s %s. The newest changes may be missing. %s", name, log.Defect, copyAgain)
+		s.noteBrokenWAL("%s %s. The newest changes may be missing. %s", name, log.Defect, copyAgain)
 	}
 	if why := kinedb.WALMismatch(ctx, db, log.Database()); why != "" && ctx.Err() == nil {
-		s.warn("%s doesn't match the database and was ignored: %s. The newest changes may be missing. %s",
+		s.noteBrokenWAL("%s doesn't match the database and was ignored: %s. The newest changes may be missing. %s",
 			name, why, copyAgain)
 		return db, nil
 	}
 	if n := kinedb.RevisionsInNeither(ctx, db, log.Database()); n > 0 {
-		s.warn("%s doesn't match the database, which is older: %d revisions can't be found in either file. %s",
+		s.noteBrokenWAL("%s doesn't match the database, which is older: %d revisions can't be found in either file. %s",
 			name, n, copyAgain)
 	}
 	if name != filepath.Base(s.path)+"-wal" {
@@ -151,6 +151,12 @@ func (s *Source) paired(ctx context.Context, beside []string, mark string, read 
 	return name, content, nil
 }
 
+// noteBrokenWAL warns of evidence that changes are missing.
+func (s *Source) noteBrokenWAL(format string, args ...any) {
+	s.warn(format, args...)
+	s.BrokenWAL = true
+}
+
 // warnOfMissingWAL warns as precisely as possible. SQLite deletes the WAL after a clean shutdown,
 // so a database without one may be complete, and nothing in it shows whether it is. empty is the
 // name of an empty WAL.
@@ -163,7 +169,7 @@ func (s *Source) warnOfMissingWAL(db, shm *io.SectionReader, empty string, besid
 		cause = empty + " is empty"
 	}
 	if n := sqlitewal.FramesOnlyInLog(shm); n > 0 {
-		s.warn("%s, and the -shm file lists %d frames that were only in the WAL. "+
+		s.noteBrokenWAL("%s, and the -shm file lists %d frames that were only in the WAL. "+
 			"The newest changes are probably missing. %s", cause, n, copyAgain)
 		return
 	}
@@ -177,7 +183,7 @@ func (s *Source) warnOfMissingWAL(db, shm *io.SectionReader, empty string, besid
 			slices.Contains(beside, strings.Replace(name, "-wal", "", 1))
 	})
 	if len(orphans) > 0 {
-		s.warn("not read, because the name doesn't match: %s. If that is this database's WAL, rename it to %s-wal",
+		s.noteBrokenWAL("not read, because the name doesn't match: %s. If that is this database's WAL, rename it to %s-wal",
 			listOf(orphans), filepath.Base(s.path))
 	}
 }

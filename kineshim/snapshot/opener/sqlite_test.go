@@ -176,6 +176,10 @@ func TestOpenSQLite_FindsWALOrWarns(t *testing.T) {
 			dir := c.files.write(t)
 			got := read(t, filepath.Join(dir, c.open), Options{})
 			got.expect(t, c.keys, c.warning)
+			looksLikeACleanShutdown := name == "alone" || name == "empty"
+			if want := c.warning != "" && !looksLikeACleanShutdown; got.BrokenWAL != want {
+				t.Errorf("BrokenWAL = %t; want %t", got.BrokenWAL, want)
+			}
 			if !maps.EqualFunc(filesIn(dir), c.files, bytes.Equal) {
 				t.Error("the source was modified")
 			}

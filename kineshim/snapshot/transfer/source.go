@@ -189,11 +189,15 @@ func (a Access) config() (*tls.Config, error) {
 // heartbeatPrefixes are the keys whose last write doesn't matter.
 var heartbeatPrefixes = []string{registry + "leases/", registry + "masterleases/", registry + "events/"}
 
-// CheckUnreadWrites returns an error if a stopped etcd has writes that the copy lacks, and that
+// CheckUnreadWrites returns an error if the source's WAL has writes that the copy lacks, and that
 // nothing would repeat.
 func (s *Source) CheckUnreadWrites() error {
 	if s.Found == nil {
 		return nil
+	}
+	if s.Found.BrokenWAL && !s.Found.Original { // k3s itself couldn't read more of its own files
+		return errors.New("the database's WAL is missing or unusable, so the newest changes would be lost. " +
+			"Copy the files again, or add --incomplete to lose those changes")
 	}
 	for _, key := range s.Found.UnreadKeys {
 		if !slices.ContainsFunc(heartbeatPrefixes, func(p string) bool { return strings.HasPrefix(key, p) }) {
