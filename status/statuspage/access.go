@@ -74,7 +74,7 @@ var errPasswordRequired = errors.New("this page needs the password in page.passw
 func (a *Access) check(r *http.Request) error {
 	local, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
 	fromHere := isLocal(r.RemoteAddr, local)
-	if fromHere && a.PasswordFile == "" && isLocalName(r.Host) {
+	if fromHere && a.PasswordFile == "" && isLocalName(r.Host) && !isForwarded(r.Header) {
 		return nil
 	}
 	if r.TLS == nil && !fromHere {
@@ -113,6 +113,11 @@ func isLocal(remote string, local net.Addr) bool {
 	from := net.ParseIP(host)
 	to, ok := local.(*net.TCPAddr)
 	return from.IsLoopback() || ok && from.Equal(to.IP)
+}
+
+// isForwarded reports whether a reverse proxy has named a client, which may be anywhere.
+func isForwarded(h http.Header) bool {
+	return h.Get("Forwarded") != "" || h.Get("X-Forwarded-For") != "" || h.Get("X-Real-IP") != ""
 }
 
 // isLocalName reports whether the Host header is localhost or an IP address. Refusing other names

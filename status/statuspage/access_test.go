@@ -77,6 +77,17 @@ func TestAccess_WhoMayReadThePage(t *testing.T) {
 	}
 }
 
+func TestAccess_ProxiedClientsAreNotLocal(t *testing.T) {
+	for _, header := range []string{"Forwarded", "X-Forwarded-For", "X-Real-IP"} {
+		r := httptest.NewRequest("GET", "http://127.0.0.1:8008/status", nil)
+		r.RemoteAddr = "127.0.0.1:5"
+		r.Header.Set(header, "192.0.2.1")
+		if err := new(Access).check(r); err == nil || !strings.Contains(err.Error(), "page.password_file") {
+			t.Errorf("with %s, check() = %v; want a refusal that names the setting", header, err)
+		}
+	}
+}
+
 func TestPage_LinksWorkUnderAnyProxyPath(t *testing.T) {
 	stopped, stop := context.WithCancel(t.Context())
 	stop() // an event stream ends after its first events
