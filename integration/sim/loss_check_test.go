@@ -113,7 +113,7 @@ func (c *checker) copies(source, target *database) {
 	onlyIntactCopy := source.dir.damage == pagesBeyondWAL && target.dir.complete && target.dir.damage == intact
 	hasLostWrites := c.lastSaved != 0 && c.w.wal.holds(target.dir.tip, c.lastSaved)
 
-	// docs/reference/damage-checks.md: such a node waits for only one attempt to scrub the source.
+	// postgres/DAMAGE.md: such a node waits for only one attempt to scrub the source.
 	c.must(!onlyIntactCopy || !hasLostWrites || source.scrubFailed,
 		"%s replaces the only intact copy by one with pages beyond its WAL", target.m.name)
 }

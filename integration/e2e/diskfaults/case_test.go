@@ -282,7 +282,7 @@ func (c *trial) failOver() {
 }
 
 // takesOver waits until the standby serves. It returns false only for the limit that
-// docs/reference/damage-checks.md states under "A standby's WAL": an armed standby may have a deleted
+// postgres/DAMAGE.md states under "A standby's WAL": an armed standby may have a deleted
 // or unreadable WAL file, and the cluster then waits for the primary.
 func (c *trial) takesOver(standby string) (serves bool) {
 	lostFile := c.kind == deleted || c.kind == unreadable

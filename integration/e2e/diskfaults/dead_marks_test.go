@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// docs/reference/damage-checks.md states a limit: if only an application has read a lost page,
+// postgres/DAMAGE.md states a limit: if only an application has read a lost page,
 // nothing finds the index entries that it has marked as dead. reindexShop is the remedy that it
 // gives.
 func (r *rig) reindexShop() {
