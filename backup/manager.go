@@ -78,6 +78,8 @@ type Manager struct {
 	Config
 	// wake cuts the pause after a failure short.
 	wake chan struct{}
+	// jobChanged cuts the pause between two requests to the other node short.
+	jobChanged chan struct{}
 	// open is archive.FromConfig, except in tests.
 	open func(_ context.Context, _ config.Backup, keyFile, tempDir string) (*archive.Archive, error)
 
@@ -118,13 +120,16 @@ type job struct {
 
 // New returns a manager. Call Run once.
 func New(c Config) *Manager {
-	return &Manager{Config: c, wake: make(chan struct{}, 1), open: archive.FromConfig}
+	return &Manager{Config: c, wake: make(chan struct{}, 1), jobChanged: make(chan struct{}, 1), open: archive.FromConfig}
 }
 
 // retryNow cuts the pause after a failure short.
-func (m *Manager) retryNow() {
+func (m *Manager) retryNow() { signal(m.wake) }
+
+// signal wakes the receiver of a channel with capacity 1, now or when it next waits.
+func signal(c chan<- struct{}) {
 	select {
-	case m.wake <- struct{}{}:
+	case c <- struct{}{}:
 	default:
 	}
 }
@@ -150,7 +155,7 @@ func (m *Manager) Run(ctx context.Context) {
 			m.record(ctx, j, upload)
 			m.checkLateDumps(j, time.Now())
 		}
-		if !timers.Sleep(ctx, timers.Align(tick(m.Settings().Backup))) {
+		if !timers.Sleep(ctx, m.pause(tick(m.Settings().Backup))) {
 			break
 		}
 	}
@@ -228,6 +233,7 @@ func (m *Manager) updateJob(cfg config.Node, data Data, now time.Time) {
 		kept = outcomes{damage: m.health.damage, damageFound: m.health.damageFound} // it may be the branch's cause
 	}
 	m.job, m.health, m.uploading = j, kept, false
+	signal(m.jobChanged)
 }
 
 // record fills the journal, and discards what the other node has stored.

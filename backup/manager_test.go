@@ -12,6 +12,7 @@ import (
 	"kineshim/backup/backuptest"
 	"kineshim/backup/catalog"
 	"kineshim/internal/config"
+	"kineshim/internal/timers"
 	"kineshim/kineshim/snapshot"
 )
 
@@ -456,5 +457,14 @@ func TestBackupCost_IdleDay(t *testing.T) {
 			c.Logf("requests on day %d: %v", day+1, c.counts())
 		}
 		c.healthy()
+	})
+}
+
+func TestManager_NewHistoryIsBackedUpSoonAfterTheNextTick(t *testing.T) {
+	simulate(t, farAway, func(c *cluster) {
+		c.data.Store(backuptest.NewData(2, 1000))
+		c.write()
+		c.wait(maxTick + 5*timers.Every)
+		c.expect(map[string]int{"snapshot": 1})
 	})
 }

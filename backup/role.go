@@ -98,10 +98,28 @@ func (j *job) sharedWith(r *pb.BackupReport) bool {
 	return r.GetStatus().GetHistory() == string(j.history) && r.GetStatus().GetDestination() == j.settings.To
 }
 
+// pause shortens the usual pause while the nodes agree on a new job's uploader. That takes several
+// exchanges, and an operator may be waiting for the first backup.
+func (m *Manager) pause(usual time.Duration) time.Duration {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	if j := m.job; j != nil && time.Since(j.began) < settleTime(j.settings) {
+		return timers.Align(min(usual, timers.Every))
+	}
+	return timers.Align(usual)
+}
+
 func (m *Manager) pollPeer(ctx context.Context) {
-	for ; ctx.Err() == nil; timers.Sleep(ctx, timers.Align(poll(m.Settings().Backup))) {
+	for ctx.Err() == nil {
 		if m.Settings().Backup.To != "" {
 			m.askPeer(ctx)
+		}
+
+		select {
+		case <-time.After(m.pause(poll(m.Settings().Backup))):
+		case <-m.jobChanged:
+		case <-ctx.Done():
 		}
 	}
 }
