@@ -81,7 +81,8 @@ func (s *session) dumpOnSchedule(ctx context.Context) error {
 			return nil
 		}
 
-		err := s.dumpDatabase(ctx, &pb.DumpRequest{Name: name, Yield: !d.keepsLocks()}, d.version, 0, quiet{})
+		request := &pb.DumpRequest{Name: name, Yield: !d.keepsLocks()}
+		err := s.dumpDatabase(ctx, request, d.version, catalog.Entry{}, quiet{})
 		if !errors.Is(err, pb.ErrDumpYielded) {
 			return err
 		}
@@ -98,7 +99,7 @@ func (s *session) dumpOnSchedule(ctx context.Context) error {
 // dumpIfDue dumps the databases whose turn it is, for an operator who waits for that.
 func (s *session) dumpIfDue(ctx context.Context, p progress) error {
 	return s.eachDue(func(name string, d databaseState) error {
-		return s.dumpDatabase(ctx, &pb.DumpRequest{Name: name}, d.version, 0, p)
+		return s.dumpDatabase(ctx, &pb.DumpRequest{Name: name}, d.version, catalog.Entry{}, p)
 	})
 }
 
@@ -119,23 +120,29 @@ func (s *session) eachDue(dump func(name string, d databaseState) error) error {
 // dumpAll dumps all databases, as part of the moment at a revision.
 func (s *session) dumpAll(ctx context.Context, revision int64, p progress) error {
 	return s.eachDatabase(func(name string, _ databaseState) error {
-		return s.dumpDatabase(ctx, &pb.DumpRequest{Name: name}, "", revision, p)
+		return s.dumpDatabase(ctx, &pb.DumpRequest{Name: name}, "", catalog.Entry{Through: revision}, p)
 	})
 }
 
-// dumpOnly dumps one database, if it is configured.
-func (s *session) dumpOnly(ctx context.Context, wanted string, p progress) error {
+// dumpOnly dumps the requested database, if it is configured.
+func (s *session) dumpOnly(ctx context.Context, r *pb.RunBackupRequest, p progress) error {
+	var as catalog.Entry
+	if r.GetUndo() {
+		as.After = catalog.BeforeRestore
+	}
+
 	return s.eachDatabase(func(name string, _ databaseState) error {
-		if name != wanted {
+		if name != r.GetDatabase() {
 			return nil
 		}
-		return s.dumpDatabase(ctx, &pb.DumpRequest{Name: name}, "", 0, p)
+		return s.dumpDatabase(ctx, &pb.DumpRequest{Name: name}, "", as, p)
 	})
 }
 
-// dumpDatabase dumps a database unless it is still at that version. Revision 0 is the present one.
+// dumpDatabase dumps a database unless it is still at that version. The dump gets After and Through
+// from as, where revision 0 is the present one.
 func (s *session) dumpDatabase(
-	ctx context.Context, r *pb.DumpRequest, unless string, revision int64, p progress,
+	ctx context.Context, r *pb.DumpRequest, unless string, as catalog.Entry, p progress,
 ) error {
 	name := r.GetName()
 	began := time.Now()
@@ -148,7 +155,7 @@ func (s *session) dumpDatabase(
 		return nil
 	}
 	p.doing("dumping the database " + name)
-	e := catalog.Entry{Kind: catalog.Database, Time: began, Through: revision, Database: name}
+	e := catalog.Entry{Kind: catalog.Database, Time: began, After: as.After, Through: as.Through, Database: name}
 	e, err = s.put(ctx, e, func(w io.Writer) error {
 		if err := s.m.dump(ctx, r, w); err != nil || len(now.GetSettings()) == 0 {
 			return err

@@ -38,7 +38,7 @@ func (s *session) loadDumps(ctx context.Context, r *pb.RunBackupRequest, p progr
 	return s.eachDatabase(func(name string, d databaseState) error {
 		stored, _ := s.known()
 		if outcome, _ := stored.OutcomeOf(d.dump); outcome.IsProblem() {
-			if err := s.dumpDatabase(ctx, &pb.DumpRequest{Name: name}, d.version, 0, p); err != nil {
+			if err := s.dumpDatabase(ctx, &pb.DumpRequest{Name: name}, d.version, catalog.Entry{}, p); err != nil {
 				return err
 			}
 			d = s.updateDatabase(name, func(*databaseState) {})

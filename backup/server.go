@@ -141,7 +141,7 @@ func (s *session) do(ctx context.Context, r *pb.RunBackupRequest, p progress) er
 	}
 	defer s.working.release()
 	if job == pb.RunBackupRequest_SNAPSHOT && r.GetDatabase() != "" {
-		return s.dumpOnly(ctx, r.GetDatabase(), p)
+		return s.dumpOnly(ctx, r, p)
 	}
 	if job == pb.RunBackupRequest_SNAPSHOT {
 		return s.backUpAll(ctx, p)

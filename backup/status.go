@@ -13,6 +13,7 @@ import (
 	"kineshim/internal/health"
 	"kineshim/internal/health/healthcode"
 	"kineshim/internal/health/observed"
+	"kineshim/internal/timespan"
 	pb "kineshim/proto"
 )
 
@@ -178,7 +179,7 @@ func (m *Manager) describeListing(s *pb.BackupStatus, databases []config.Applica
 		dumps = append(dumps, j.stored.Dumps(d.Name).Latest())
 		outcome, at := j.stored.OutcomeOf(j.stored.LastLoaded(d.Name, catalog.FailsToLoad))
 		s.Dumps = append(s.Dumps, &pb.DatabaseBackup{
-			Name: d.Name, CurrentAt: timestamp(j.database(d.Name, now).currentAt),
+			Name: d.Name, CurrentAt: timestamp(timespan.RoundUp(j.database(d.Name, now).currentAt)),
 			Loaded: outcome.String(), LoadedAt: timestamp(at),
 		})
 	}

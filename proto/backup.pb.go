@@ -338,6 +338,7 @@ type RunBackupRequest struct {
 	Rows          bool                   `protobuf:"varint,2,opt,name=rows,proto3" json:"rows,omitempty"`                                          // VERIFY also loads the dumps' rows, not only their schemas
 	DumpsOnlyWarn bool                   `protobuf:"varint,3,opt,name=dumps_only_warn,json=dumpsOnlyWarn,proto3" json:"dumps_only_warn,omitempty"` // VERIFY succeeds even if a dump doesn't load
 	Database      string                 `protobuf:"bytes,4,opt,name=database,proto3" json:"database,omitempty"`                                   // SNAPSHOT dumps only this database
+	Undo          bool                   `protobuf:"varint,5,opt,name=undo,proto3" json:"undo,omitempty"`                                          // that dump precedes the database's restore
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -398,6 +399,13 @@ func (x *RunBackupRequest) GetDatabase() string {
 		return x.Database
 	}
 	return ""
+}
+
+func (x *RunBackupRequest) GetUndo() bool {
+	if x != nil {
+		return x.Undo
+	}
+	return false
 }
 
 type BackupProgress struct {
@@ -839,12 +847,13 @@ const file_backup_proto_rawDesc = "" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x1b\n" +
 	"\tsame_disk\x18\x03 \x01(\bR\bsameDisk\"*\n" +
 	"\x12TestBackupResponse\x12\x14\n" +
-	"\x05notes\x18\x01 \x03(\tR\x05notes\"\xcb\x01\n" +
+	"\x05notes\x18\x01 \x03(\tR\x05notes\"\xdf\x01\n" +
 	"\x10RunBackupRequest\x123\n" +
 	"\x03job\x18\x01 \x01(\x0e2!.kineshim.v1.RunBackupRequest.JobR\x03job\x12\x12\n" +
 	"\x04rows\x18\x02 \x01(\bR\x04rows\x12&\n" +
 	"\x0fdumps_only_warn\x18\x03 \x01(\bR\rdumpsOnlyWarn\x12\x1a\n" +
-	"\bdatabase\x18\x04 \x01(\tR\bdatabase\"*\n" +
+	"\bdatabase\x18\x04 \x01(\tR\bdatabase\x12\x12\n" +
+	"\x04undo\x18\x05 \x01(\bR\x04undo\"*\n" +
 	"\x03Job\x12\t\n" +
 	"\x05FLUSH\x10\x00\x12\f\n" +
 	"\bSNAPSHOT\x10\x01\x12\n" +

@@ -29,6 +29,12 @@ func (o Outcome) String() string {
 // IsProblem reports whether a restore would be incomplete, or fail.
 func (o Outcome) IsProblem() bool { return o >= LoadsPartly }
 
+// BeforeRestore marks a dump of the content that a restore was about to replace. The number is stored.
+const BeforeRestore = 1
+
+// IsUndo reports whether a dump was made so that a restore can be undone.
+func (e Entry) IsUndo() bool { return e.Kind == Database && e.After == BeforeRestore }
+
 // LoadedEntry returns the entry that records an outcome for a dump.
 func LoadedEntry(dump Entry, o Outcome, now time.Time) Entry {
 	return Entry{Kind: Loaded, Time: now, After: int64(o), Through: dump.Time.UnixMilli(), Database: dump.Database}

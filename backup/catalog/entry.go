@@ -20,7 +20,7 @@ const (
 	Changes Kind = "changes"
 	// Config has what a new cluster needs besides the keys. Through is the revision at that time.
 	Config Kind = "config"
-	// Database is a dump of an application database. Through is as for Config.
+	// Database is a dump of an application database. Through is as for Config. After is BeforeRestore, or 0.
 	Database Kind = "database"
 	// Verified is empty. It records that Through was restored correctly, from the snapshot at After.
 	Verified Kind = "verified"

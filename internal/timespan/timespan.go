@@ -24,8 +24,11 @@ func Format(d time.Duration) string {
 
 // Moment returns a local time in the form that --at takes. It rounds up, so that the result includes t.
 func Moment(t time.Time) string {
-	return t.Add(time.Second - 1).Truncate(time.Second).Local().Format(time.DateTime + " -0700")
+	return RoundUp(t).Local().Format(time.DateTime + " -0700")
 }
+
+// RoundUp returns the first whole second that isn't before t. A restore to that time includes t.
+func RoundUp(t time.Time) time.Time { return t.Add(time.Second - 1).Truncate(time.Second) }
 
 // Minute returns, for example, "2027-01-09 16:30 UTC".
 func Minute(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 MST") }

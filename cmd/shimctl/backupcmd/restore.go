@@ -2,25 +2,17 @@ package backupcmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
-	"kineshim/backup/archive"
 	"kineshim/backup/catalog"
 	"kineshim/backup/overview"
-	"kineshim/cmd/shimctl/integritycmd"
 	"kineshim/cmd/shimctl/internal/client"
 	"kineshim/cmd/shimctl/internal/command"
 	"kineshim/cmd/shimctl/internal/exitcode"
-	"kineshim/cmd/shimctl/internal/render"
 	"kineshim/cmd/shimctl/transfercmd"
 	"kineshim/proto"
 )
@@ -130,127 +122,4 @@ func restoreBackup(ctx context.Context, a *command.App, b *openedBackup, o backu
 		return err
 	}
 	return transfercmd.RestoreContent(ctx, a, b.node, &r.Content, r.Size)
-}
-
-// chooseDump returns a database's last dump before the moment, and the request that restores it.
-func chooseDump(
-	ctx context.Context, a *command.App, b *openedBackup, name string,
-) (e catalog.Entry, _ *proto.RestoreDatabaseRequest, _ error) {
-	all, err := b.List(ctx)
-	if err != nil {
-		return e, nil, err
-	}
-	if e, err = all.DumpAt(name, b.moment); err != nil {
-		return e, nil, err
-	}
-	dump, err := b.Open(ctx, e)
-	if err != nil {
-		return e, nil, fmt.Errorf("%w\nnothing has changed", err)
-	}
-	request := &proto.RestoreDatabaseRequest{Name: name, Operator: client.Operator()}
-	dump.Close() // the confirmation may take longer than the destination waits
-	if request.Settings, err = b.DumpSettings(ctx, all, e); archive.IsLost(err) {
-		fmt.Fprintf(a.Stderr, "shimctl: warning: %v; the database's settings stay as they are\n", err)
-	} else if err != nil {
-		return e, nil, fmt.Errorf("%w\nnothing has changed", err)
-	}
-	return e, request, nil
-}
-
-// restoreCopy needs no confirmation, because it replaces nothing.
-func restoreCopy(ctx context.Context, a *command.App, b *openedBackup, name, copyName string) error {
-	e, request, err := chooseDump(ctx, a, b, name)
-	if err != nil {
-		return err
-	}
-	request.Copy = copyName
-	result, err := uploadDump(ctx, a, b, e, request)
-	if err != nil {
-		return err
-	}
-
-	for _, note := range result.GetNotes() {
-		fmt.Fprintln(a.Stderr, note)
-	}
-	fmt.Fprintf(a.Stdout, `Loaded the dump of %s from %s into %s, which isn't backed up.
-  To read it:    sudo shimctl database psql %[3]s
-  To remove it:  sudo shimctl database drop %[3]s
-`, name, catalog.Format(e.Time), copyName)
-	return skippedError(result)
-}
-
-func skippedError(result *proto.RestoreDatabaseResponse) error {
-	if len(result.GetSkipped()) == 0 {
-		return nil
-	}
-	return fmt.Errorf("it has all its rows, but these could not be created:\n%s",
-		render.Indent(strings.Join(result.GetSkipped(), "\n")))
-}
-
-func restoreDatabase(ctx context.Context, a *command.App, b *openedBackup, name string, o backupRestoreOptions) error {
-	e, request, err := chooseDump(ctx, a, b, name)
-	if err != nil {
-		return err
-	}
-	request.AllowPartial = o.allowPartial
-	fmt.Fprintf(a.Stdout, "Restore the database %s from its dump of %s.\n  ALL CHANGES to it since then will be lost, "+
-		"and its connections closed.\n", name, catalog.Format(e.Time))
-	dump := &proto.RunBackupRequest{Job: proto.RunBackupRequest_SNAPSHOT, Database: name}
-	if err := prepareRestore(ctx, a, b.node, o, "replace "+name, dump); err != nil {
-		return err
-	}
-	result, err := uploadDump(ctx, a, b, e, request)
-	if err != nil {
-		return err
-	}
-	fmt.Fprintf(a.Stdout, "Restored the database %s.\n", name)
-	partial := skippedError(result)
-	if err := withdrawFindings(ctx, a, b.node); err != nil {
-		fmt.Fprintf(a.Stderr, "shimctl: warning: %v; run shimctl verify\n", err)
-	}
-	// Otherwise, a recovery on new machines would bring the replaced content back.
-	if err := updateBackup(ctx, a, b.node, dump); err != nil {
-		return errors.Join(partial,
-			fmt.Errorf("the backup still has the content from before: run shimctl backup now: %w", err))
-	}
-	return partial
-}
-
-// withdrawFindings has the data verified if a server reports damage, since that refuses to dump a
-// database until it has seen that the damage is gone.
-func withdrawFindings(ctx context.Context, a *command.App, n *client.Node) error {
-	damaged := func(member *proto.NodeStatus) bool { return member.GetState().GetDataDamaged() }
-	if !slices.ContainsFunc(n.Status.GetNodes(), damaged) {
-		return nil
-	}
-	fmt.Fprintln(a.Stdout, "Verifying the data, which was damaged before.")
-	_, err := integritycmd.AwaitScrubs(ctx, a, n)
-	return err
-}
-
-func uploadDump(ctx context.Context, a *command.App, b *openedBackup, e catalog.Entry,
-	request *proto.RestoreDatabaseRequest) (*proto.RestoreDatabaseResponse, error) {
-	dump, err := openDump(ctx, a, b, e, "restoring")
-	if err != nil {
-		return nil, fmt.Errorf("%w\nnothing has changed", err)
-	}
-	defer dump.close()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // a canceled stream is rolled back
-	open := proto.NewBackupControlClient(b.node.Conn).RestoreDatabase
-	if request.GetCopy() != "" {
-		open = proto.NewDatabasesClient(b.node.Conn).RestoreCopy
-	}
-	out, err := open(ctx)
-	if err != nil {
-		return nil, explainBackupError(b.node, err)
-	}
-	result, err := proto.SendDump(out, request, dump)
-	if _, fromNode := status.FromError(err); !fromNode {
-		return nil, fmt.Errorf("%w\nnothing has changed", err)
-	}
-	if s := status.Convert(err); s.Code() == codes.Unknown {
-		return nil, errors.New(s.Message())
-	}
-	return result, explainBackupError(b.node, err)
 }
