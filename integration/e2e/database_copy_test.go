@@ -86,6 +86,10 @@ func TestDatabaseCopy_ManualGetsOneTableBack(t *testing.T) {
 	primary.shell(dir, "shimctl backup restore --database shop --as too_new", "", 0, "isn't backed up")
 	primary.shell(dir, "shimctl database export too_new x.sql --table orders", "", 1, "earlier dump")
 
+	primary.shell(dir, "shimctl backup restore --database shop --as old --at "+beforeDrop, "", 0)
+	primary.shell(dir, "shimctl database export old x.sql --table new_orders", "", 1, "is a partition of orders")
+	primary.run("drop old --yes", "", 0)
+
 	for _, line := range manualCommands(t, "recover/restore.md", "Get one table back") {
 		primary.shell(dir, strings.Replace(line, "--at 2h", "--at "+beforeDrop, 1), "drop shop_old\n", 0)
 	}
