@@ -157,7 +157,7 @@ func (v view) failover() Cell {
 	case healthcode.IsSiteUnreachable(v.Report):
 		return Cell{Warn, "Automatic failover is NOT ARMED. " + v.Primary + " was the last primary."}
 	case v.fails("", health.DatastoreUnavailable) && v.Primary != "":
-		return Cell{Bad, "No primary answers here. " + v.Primary + " was the last primary."}
+		return Cell{Bad, "No primary answers here. " + v.Primary + " was the last known primary."}
 	case v.fails("", health.DatastoreUnavailable):
 		return Cell{Bad, "No primary answers here."}
 	case !v.Serving():

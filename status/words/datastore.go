@@ -40,7 +40,7 @@ var datastoreEntries = entries{
 		Meaning: "No server answers etcd clients, so `kubectl` fails. Without a primary, websites at the " +
 			"virtual address and application databases are down too. Running pods keep running. On a remote " +
 			"witness, `SITE UNREACHABLE` may only mean [a lost uplink](../set-up/alarms.md#a-remote-witness).",
-		Remedy: "Follow the `do:` lines, or [emergency recovery](emergency.md).",
+		Remedy: "Follow the `do:` lines, or [Emergencies](emergency.md).",
 	},
 	health.WritesStalled: {
 		Meaning: "The primary serves, but its writes don't complete.",

@@ -150,7 +150,7 @@ func connectPrimary(ctx context.Context, a *command.App) (*client.Node, error) {
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("the primary is not reachable\n%s", render.Indent(err.Error()))
+		return nil, fmt.Errorf("this command needs the primary\n%s", render.Indent(err.Error()))
 	}
 	return n, nil
 }

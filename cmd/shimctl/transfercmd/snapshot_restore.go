@@ -114,7 +114,7 @@ func ConnectToPrimary(ctx context.Context, a *command.App) (*client.Node, error)
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("the primary is not reachable\n%s\nnothing has changed", render.Indent(err.Error()))
+		return nil, fmt.Errorf("this command needs the primary\n%s\nnothing has changed", render.Indent(err.Error()))
 	}
 	return n, nil
 }

@@ -188,7 +188,7 @@ func TestPage_MatchesStatusThroughFailover(t *testing.T) {
 	b.picture("not-armed")
 	b.keepsSelection("systemctl status kineshim")
 	must(t, c.KillNode(cluster.B))
-	w.shows("DATASTORE UNAVAILABLE", "b was the last primary")
+	w.shows("DATASTORE UNAVAILABLE", "b was the last known primary")
 	w.picture("witness")
 	must(t, c.Start(t.Context(), cluster.A))
 	a.shows("DATASTORE UNAVAILABLE", "only b is guaranteed to have every acknowledged write") // it has reconnected
