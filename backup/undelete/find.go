@@ -92,7 +92,8 @@ func Find(ctx context.Context, a *archive.Archive, t Target, o replay.Options) (
 	if t.named == nil {
 		what += ", or of a workload or claim in it,"
 	}
-	return nil, fmt.Errorf("the backup has no deletion of %s since %s. Check the name, or choose a moment with --at. "+
+	return nil, fmt.Errorf("the backup has no deletion of %s since %s. Check the name: an object's is "+
+		"KIND/NAMESPACE/NAME. Or choose a moment with --at. "+
 		"For a deletion from before a restore, pass a --history from shimctl backup list", what, catalog.Format(laterTime))
 }
 

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"kineshim/backup/manifest"
@@ -22,6 +23,8 @@ const OriginAnnotation = "undelete.backup/from"
 type Request struct {
 	API   API
 	Files Files
+	// CheckSecret returns why workloads must not start with a Secret of the backup; "" if they may.
+	CheckSecret func(context.Context, metav1.Object) (obstacle string, _ error)
 	// Objects is a result of Target.Objects.
 	Objects []manifest.Object
 	// Without names objects, as KIND/NAME, that the workloads must do without. Such a claim is created
@@ -157,6 +160,9 @@ func (p *Plan) inspect(ctx context.Context, it *item) (err error) {
 	case it.Err() != nil && it.live == nil:
 		it.Obstacle = fmt.Sprintf("it can't be read: %v. Create it yourself. "+
 			"To see its content, restore the whole backup on a trial cluster", it.Err())
+	case isSecret(it.Object) && it.live == nil:
+		it.Obstacle, err = p.CheckSecret(ctx, it.Stored())
+		return err
 	case isClaim(it.Object) && !it.survived():
 		claim, err := it.claim()
 		if err != nil {

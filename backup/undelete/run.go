@@ -1,6 +1,7 @@
 package undelete
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -202,7 +203,7 @@ func (p *Plan) fillClaims(ctx context.Context) error {
 			return err
 		}
 		if err := p.Files.Restore(ctx, claim); ctx.Err() != nil {
-			return errors.Join(err, ctx.Err())
+			return cmp.Or(err, ctx.Err())
 		} else if err != nil {
 			it.Obstacle = strings.ReplaceAll(err.Error(), "\n", "\n    ")
 		}

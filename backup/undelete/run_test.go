@@ -14,6 +14,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 
 	"kineshim/backup/catalog"
@@ -38,6 +39,8 @@ type world struct {
 	downloading func()
 	// moment is chosen by the first run, as in the commands that it prints.
 	moment catalog.Moment
+	// secretObstacles are the results of Request.CheckSecret, by name.
+	secretObstacles map[string]string
 }
 
 // newWorld returns one with an installed release, whose claims have backups.
@@ -117,8 +120,12 @@ func (w *world) undelete(arg string, without ...string) (err error) {
 	objects, err := w.objectsAt(arg, m)
 	must(w.t, err)
 
-	p, err := undelete.NewPlan(w.t.Context(),
-		undelete.Request{API: refill.API{Kube: w.files.Kube}, Files: w.files, Objects: objects, Without: without})
+	p, err := undelete.NewPlan(w.t.Context(), undelete.Request{
+		API: refill.API{Kube: w.files.Kube}, Files: w.files, Objects: objects, Without: without,
+		CheckSecret: func(_ context.Context, secret metav1.Object) (string, error) {
+			return w.secretObstacles[secret.GetName()], nil
+		},
+	})
 	if err != nil {
 		return err
 	}
@@ -377,6 +384,14 @@ func TestRun_Obstacles(t *testing.T) {
 			w.files.At = w.restorer.Backups[0].Time
 			must(w.t, w.undelete("sts/shop/db"))
 			w.wantStarted("data-db-0=older-data-db-0")
+		},
+		"a Secret's database is gone": func(w *world) {
+			w.secretObstacles = map[string]string{"shop-db": "its database has been dropped"}
+			w.wantStop(w.undelete("shop"), "has been dropped")
+			w.wantStarted()
+			w.secretObstacles = nil
+			must(w.t, w.undelete("shop"))
+			w.wantAllBack()
 		},
 		"--without has a typo": func(w *world) {
 			w.want("it is refused", w.undelete("shop", "pvc/flies") != nil, true)

@@ -20,6 +20,7 @@ import (
 	"kineshim/cmd/shimctl/internal/exitcode"
 	"kineshim/cmd/shimctl/volumescmd"
 	"kineshim/internal/process/service"
+	"kineshim/proto"
 	"kineshim/volumes/refill"
 )
 
@@ -90,7 +91,10 @@ func (u *undeletion) run(ctx context.Context, n *client.Node, _ []string) error 
 	}
 
 	err = volumescmd.WithFiles(u.app, n, &u.source.Destination, moment.Time, u.sourceFlags, func(f refill.Files) error {
-		return u.create(ctx, undelete.Request{API: refill.API{Kube: f.Kube}, Files: f, Objects: objects, Without: u.without})
+		return u.create(ctx, undelete.Request{
+			API: refill.API{Kube: f.Kube}, Files: f, Objects: objects, Without: u.without,
+			CheckSecret: databaseCheck{proto.NewDatabasesClient(n.Conn), momentFlags(moment) + u.sourceFlags}.obstacle,
+		})
 	})
 	if stop, ok := errors.AsType[*undelete.StoppedError](err); ok {
 		return exitcode.Errorf(exitcode.Unsafe, "%w\nOnce that is fixed, continue with:\n  %s\n"+
@@ -180,14 +184,17 @@ func (u *undeletion) create(ctx context.Context, q undelete.Request) error {
 
 // command repeats this one for a moment, which later deletions then can't change.
 func (u *undeletion) command(m catalog.Moment, without ...string) string {
-	line := "sudo shimctl backup undelete " + service.ShellQuote(u.arg) + " --history=" + m.History
-	if m.Time.IsZero() {
-		line += fmt.Sprintf(" --revision=%d", m.Revision)
-	} else {
-		line += " --at=" + service.ShellQuote(catalog.Format(m.Time))
-	}
+	line := "sudo shimctl backup undelete " + service.ShellQuote(u.arg) + momentFlags(m)
 	for _, object := range slices.Concat(u.without, without) {
 		line += " --without=" + service.ShellQuote(object)
 	}
 	return line + u.sourceFlags
+}
+
+// momentFlags returns the flags that select a moment, each after a space.
+func momentFlags(m catalog.Moment) string {
+	if m.Time.IsZero() {
+		return fmt.Sprintf(" --history=%s --revision=%d", m.History, m.Revision)
+	}
+	return " --history=" + m.History + " --at=" + service.ShellQuote(catalog.Format(m.Time))
 }
