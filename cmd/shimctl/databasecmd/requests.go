@@ -32,14 +32,25 @@ func (s session) admin(ctx context.Context, path string) (*kube.Client, error) {
 	return admin, err
 }
 
-// requests returns the labeled Secrets, unless root has never allowed any.
+// requests returns the labeled Secrets. Until root has allowed any, it doesn't need Kubernetes.
 func (s session) requests(ctx context.Context, path string) ([]*proto.DeclaredDatabase, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestsTimeout)
 	defer cancel()
 	permission, err := declared.Permission(ctx, s.api)
-	if permission == nil {
+	if err != nil {
 		return nil, err
 	}
+
+	all, err := s.listRequests(ctx, path, permission)
+	if err != nil && permission == nil {
+		return nil, nil
+	}
+	return all, err
+}
+
+func (s session) listRequests(
+	ctx context.Context, path string, permission *proto.DatabasePermission,
+) ([]*proto.DeclaredDatabase, error) {
 	admin, err := s.admin(ctx, path)
 	if err != nil {
 		return nil, err
