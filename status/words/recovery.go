@@ -73,7 +73,7 @@ func recoveredVolumes(c health.Condition, p observed.RecoveredVolumes) health.Co
 		if !claim.BackupAt.IsZero() {
 			period = fmt.Sprintf("the changes from %s to %s", timespan.Moment(claim.BackupAt), lastAlive)
 		}
-		c = c.Because(fmt.Sprintf("%s lacks %s, which are on %s in %s", claim.Ref, period, claim.From, claim.Path)).
+		c = c.Because(fmt.Sprintf("%s lacks %s, which were written on %s in %s", claim.Ref, period, claim.From, claim.Path)).
 			Do(fmt.Sprintf("check the applications. If %s was only cut off, it has later changes too", claim.From),
 				fmt.Sprintf("when %s returns, it renames those directories to NAME.replaced-TIME, and keeps them. "+
 					"To list them there: sudo shimctl volumes", claim.From))
