@@ -172,7 +172,9 @@ func (s *session) dumpDatabase(
 	})
 	s.m.Log.Info("backed up a database", "database", name, "bytes", e.Size)
 	p.done(fmt.Sprintf("Stored a dump of the database %s (%s).", name, bytesize.Format(e.Size)))
-	s.thinDumps(ctx, name)
+	if !e.IsUndo() { // the restore may be about to read the oldest one
+		s.thinDumps(ctx, name)
+	}
 	return nil
 }
 

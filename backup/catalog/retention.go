@@ -182,7 +182,7 @@ const recentDumps = 48
 
 // SurplusDumps returns those of a database's dumps in a history that are neither among the recentDumps, nor
 // the last of their hour, followed by their companions. It leaves all that Expired keeps beyond
-// Policy.Hours, and the dumps that were taken with a snapshot, as before a restore or a risky change.
+// Policy.Hours, those that undo a restore, and those that were taken with a snapshot, as before a risky change.
 func (c Catalog) SurplusDumps(h History, database string) Catalog {
 	own := c.In(h).Where(func(e Entry) bool { return e.Database == database })
 	dumps := Catalog(slices.SortedFunc(slices.Values(own.Of(Database)), byRevision))
@@ -203,7 +203,7 @@ func (c Catalog) SurplusDumps(h History, database string) Catalog {
 	snapshots := c.In(h).Of(Snapshot)
 	surplus := dumps[:len(dumps)-recentDumps].Where(func(dump Entry) bool {
 		hasSnapshot := slices.ContainsFunc(snapshots, func(s Entry) bool { return s.Through == dump.Through })
-		return !keep[dump.Name()] && !hasSnapshot
+		return !keep[dump.Name()] && !hasSnapshot && !dump.IsUndo()
 	})
 	companions := own.Where(func(e Entry) bool { return slices.ContainsFunc(surplus, e.accompanies) })
 	return append(surplus, companions...)

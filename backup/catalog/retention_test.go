@@ -233,7 +233,14 @@ func TestCatalog_SurplusDumpsLeaveWhatAnHourlyScheduleWould(t *testing.T) {
 		for s.now.Sub(start) < 2*day {
 			s.now = s.now.Add(time.Duration(5+r.IntN(10)) * time.Minute)
 			s.revision++
-			dump := s.add(Database, 0)
+			var mark int64
+			if r.IntN(50) == 0 {
+				mark = BeforeRestore
+			}
+			dump := s.add(Database, mark)
+			if dump.IsUndo() {
+				required = append(required, dump)
+			}
 			if r.IntN(50) == 0 { // shimctl backup now
 				s.add(Snapshot, 0)
 				required = append(required, dump)
