@@ -90,6 +90,7 @@ func freezes(process string) faultKind {
 // thaw resumes all processes on a host, even what another fault has frozen, and processes that have
 // lost their parent meanwhile.
 func thaw(t *Trial, host string) error {
+	t.vips.noteThaw(host, time.Now())
 	if t.onLoopback() {
 		return t.ThawNode(host)
 	}

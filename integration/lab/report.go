@@ -51,7 +51,9 @@ func (t *Trial) follow(ctx context.Context, node string) {
 		words := "does not answer"
 		if err == nil {
 			words = describe(s)
-			t.vips.add(fact{node: node}, asked, time.Now(), cluster.Self(s).GetGateOpen())
+			isOpen := cluster.Self(s).GetGateOpen()
+			t.vips.add(fact{node: node}, asked, time.Now(), isOpen)
+			t.vips.setServesSolo(node, isOpen && s.GetMode() == proto.ModeSolo)
 		}
 		if words != last {
 			last = words

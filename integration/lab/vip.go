@@ -65,9 +65,30 @@ type vipWatch struct {
 	mu   sync.Mutex // guards what follows
 	seen map[fact]sights
 	err  error // the last one
+	// servesSolo is each node's last response, and resumed has the moments at which such a node was thawed.
+	servesSolo map[string]bool
+	resumed    map[string][]span
 }
 
-func newVIPWatch(s *report) *vipWatch { return &vipWatch{report: s, seen: map[fact]sights{}} }
+func newVIPWatch(s *report) *vipWatch {
+	return &vipWatch{report: s, seen: map[fact]sights{}, servesSolo: map[string]bool{}, resumed: map[string][]span{}}
+}
+
+func (w *vipWatch) setServesSolo(node string, yes bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.servesSolo[node] = yes
+}
+
+// noteThaw records that a solo primary resumes with an open gate, because it has no leader lease that could
+// have expired. If it was about to stop, the gate closes before a poll can see that.
+func (w *vipWatch) noteThaw(node string, at time.Time) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.servesSolo[node] {
+		w.resumed[node] = append(w.resumed[node], span{at, at})
+	}
+}
 
 // add records the result of a poll, given when the request was sent and when the response arrived.
 func (w *vipWatch) add(f fact, asked, answered time.Time, holds bool) {
@@ -144,9 +165,10 @@ func (w *vipWatch) check() (found []string) {
 		if !f.vip.IsValid() || f.node == w.excused {
 			continue
 		}
+		open := slices.Concat(w.seen[fact{node: f.node}].spans, w.resumed[f.node])
 		for _, s := range there.spans {
 			seen = true
-			if from, lapse := outside(s, w.seen[fact{node: f.node}].spans); lapse > vipLapse {
+			if from, lapse := outside(s, open); lapse > vipLapse {
 				found = append(found, fmt.Sprintf(
 					"%s was on %s from %s on, though its gate had been closed for longer than the lease of %s",
 					f.vip, f.node, from.Format(time.TimeOnly), vipLease))

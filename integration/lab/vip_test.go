@@ -60,3 +60,23 @@ func TestVIPWatch_ReportsHolder(t *testing.T) {
 		t.Errorf("logged: %v", logged.events)
 	}
 }
+
+func TestVIPWatch_OnlyASoloPrimaryResumesWithAnOpenGate(t *testing.T) {
+	for _, c := range []struct {
+		solo  bool
+		holds time.Duration
+		wrong bool
+	}{{true, 2 * time.Second, false}, {true, 7 * time.Second, true}, {false, 2 * time.Second, true}} {
+		w := newVIPWatch(new(report))
+		frozen := time.Now()
+		w.add(fact{node: cluster.A}, frozen, frozen, true)
+		w.setServesSolo(cluster.A, c.solo)
+
+		thawed := frozen.Add(time.Minute)
+		w.noteThaw(cluster.A, thawed)
+		w.add(fact{cluster.A, VIPs[0]}, thawed, thawed.Add(c.holds), true)
+		if found := w.check(); (len(found) > 0) != c.wrong {
+			t.Errorf("%+v: check() = %q", c, found)
+		}
+	}
+}
