@@ -58,13 +58,18 @@ has the same login, and isn't backed up. Remove it with shimctl database drop.`,
 			return err
 		}
 		defer b.close()
+		if database == "" {
+			return restoreBackup(ctx, a, b, o)
+		}
+
+		all, err := b.List(ctx)
+		if err != nil {
+			return err
+		}
 		if wantsCopy {
-			return restoreCopy(ctx, a, b, database, copyName)
+			return restoreCopy(ctx, a, b, all, database, copyName)
 		}
-		if database != "" {
-			return restoreDatabase(ctx, a, b, database, o)
-		}
-		return restoreBackup(ctx, a, b, o)
+		return restoreDatabase(ctx, a, b, all, database, o)
 	})
 	s.addTo(cmd)
 	s.moment.Add(cmd.Flags())

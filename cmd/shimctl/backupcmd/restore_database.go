@@ -79,11 +79,9 @@ func printUndo(ctx context.Context, a *command.App, b *openedBackup, name string
 }
 
 // restoreCopy needs no confirmation, because it replaces nothing.
-func restoreCopy(ctx context.Context, a *command.App, b *openedBackup, name, copyName string) error {
-	all, err := b.List(ctx)
-	if err != nil {
-		return err
-	}
+func restoreCopy(
+	ctx context.Context, a *command.App, b *openedBackup, all catalog.Catalog, name, copyName string,
+) error {
 	e, request, err := chooseDump(ctx, a, b, all, name)
 	if err != nil {
 		return err
@@ -112,11 +110,9 @@ func skippedError(result *proto.RestoreDatabaseResponse) error {
 		render.Indent(strings.Join(result.GetSkipped(), "\n")))
 }
 
-func restoreDatabase(ctx context.Context, a *command.App, b *openedBackup, name string, o backupRestoreOptions) error {
-	all, err := b.List(ctx)
-	if err != nil {
-		return err
-	}
+func restoreDatabase(
+	ctx context.Context, a *command.App, b *openedBackup, all catalog.Catalog, name string, o backupRestoreOptions,
+) error {
 	e, request, err := chooseDump(ctx, a, b, all, name)
 	if err != nil {
 		return err
@@ -128,8 +124,10 @@ func restoreDatabase(ctx context.Context, a *command.App, b *openedBackup, name 
 	if err := prepareRestore(ctx, a, b.node, o, "replace "+name, undo); err != nil {
 		return err
 	}
-	if err := printUndo(ctx, a, b, name, all); err != nil {
-		return fmt.Errorf("%w\nnothing has changed", err)
+	if !o.noUndo {
+		if err := printUndo(ctx, a, b, name, all); err != nil {
+			return fmt.Errorf("%w\nnothing has changed", err)
+		}
 	}
 	result, err := uploadDump(ctx, a, b, e, request)
 	if err != nil {
