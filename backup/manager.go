@@ -124,15 +124,7 @@ func New(c Config) *Manager {
 }
 
 // retryNow cuts the pause after a failure short.
-func (m *Manager) retryNow() { signal(m.wake) }
-
-// signal wakes the receiver of a channel with capacity 1, now or when it next waits.
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
+func (m *Manager) retryNow() { timers.Wake(m.wake) }
 
 // Run runs until ctx is canceled.
 func (m *Manager) Run(ctx context.Context) {
@@ -233,7 +225,7 @@ func (m *Manager) updateJob(cfg config.Node, data Data, now time.Time) {
 		kept = outcomes{damage: m.health.damage, damageFound: m.health.damageFound} // it may be the branch's cause
 	}
 	m.job, m.health, m.uploading = j, kept, false
-	signal(m.jobChanged)
+	timers.Wake(m.jobChanged)
 }
 
 // record fills the journal, and discards what the other node has stored.

@@ -116,13 +116,6 @@ func repeat(ctx context.Context, due <-chan struct{}, step func(context.Context)
 	}
 }
 
-func wake(due chan<- struct{}) {
-	select {
-	case due <- struct{}{}:
-	default:
-	}
-}
-
 func (k *Keeper) currentPeriod() period {
 	return period{k.cfg.Postgres.Process.Last(), k.cfg.Epoch()}
 }
@@ -140,7 +133,7 @@ func (k *Keeper) Admit(ctx context.Context, name string) error {
 		if !errors.Is(err, errNotSearched) {
 			return err
 		}
-		wake(k.searchDue)
+		timers.Wake(k.searchDue)
 		if !timers.Sleep(ctx, admitPoll) {
 			return err
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"kineshim/internal/timers"
 	"kineshim/postgres"
 	"kineshim/postgres/collations"
 	"kineshim/postgres/reindex"
@@ -29,7 +30,7 @@ func (k *Keeper) rebuildNext(ctx context.Context) {
 	if d == nil {
 		return
 	}
-	defer wake(k.rebuildDue)
+	defer timers.Wake(k.rebuildDue)
 
 	k.cfg.Log.Warn("rebuilding indexes, because the sort order has changed",
 		"database", d.name, "refusesSessions", j.list.Exclusive)

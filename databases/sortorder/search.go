@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"kineshim/internal/timers"
 	"kineshim/postgres/collations"
 	"kineshim/postgres/pgsession"
 )
@@ -211,7 +212,7 @@ func (s *searcher) noteSearch(d *database, now period, found []collations.Mismat
 	switch {
 	case now.epoch != 0:
 		d.cleared = now
-		wake(s.rebuildDue)
+		timers.Wake(s.rebuildDue)
 	case allMatch && s.stamp != 0:
 		d.cleared = period{now.postmaster, s.stamp + 1}
 	default:
