@@ -4,7 +4,19 @@ set -e
 
 name=@NAME@
 
-[ "$name" = kineshim ] && [ "$1" != abort-upgrade ] || exit 0
+[ "$1" != abort-upgrade ] || exit 0
+
+# The service would run as that person, who could then read all data. Distributions number people from 1000.
+if uid=$(id -u "$name" 2>/dev/null) && [ "$uid" -ge 1000 ] && [ ! -d "/var/lib/$name" ]; then
+	cat >&2 <<-END
+		$name: nothing was installed. Its service needs the user name $name, but a person's account has it.
+		Log in with another account, rename that one, and install again:
+		  sudo usermod --login NEW_NAME $name && sudo groupmod --new-name NEW_NAME $name
+	END
+	exit 1
+fi
+
+[ "$name" = kineshim ] || exit 0
 config=/etc/kineshim/kineshim.yaml
 
 # in_utf8 prints the configuration, which Windows editors may have saved as UTF-16.

@@ -161,7 +161,14 @@ touch "$system/var/lib/raftwitness/delete-on-purge"
 in_system dpkg --purge raftwitness >"$root/purge.log" 2>&1 </dev/null || fail "the purge of the witness"
 expect "a file says that the data may go" test ! -e "$system/var/lib/raftwitness"
 in_system useradd --create-home raftwitness
-install_version 0.0.2 raftwitness || fail "the installation beside a person's account"
+expect "a person's account isn't adopted" refuse install_version 0.0.2 raftwitness 2>/dev/null
+rename=$(sed -n '/usermod --login/{s/sudo //g; s/NEW_NAME/person/g; p}' "$root/apt.log" | tail -1)
+expect "the printed remedy runs" in_system sh -c "$rename"
+expect "the installation after that remedy" install_version 0.0.2 raftwitness
+expect "the service has a system account" test "$(in_system id -u raftwitness)" -lt 1000
+# Earlier releases adopted such an account.
+in_system sh -c 'userdel raftwitness && usermod --login raftwitness person && groupmod --new-name raftwitness person'
+expect "an upgrade with an adopted account" apt_get install --reinstall /packages/raftwitness_0.0.2_amd64.deb
 expect "purge beside a person's account" in_system dpkg --purge raftwitness </dev/null
 expect "that account was kept" in_system userdel --remove raftwitness
 expect "the distribution's own cluster is as it was" is "$(cluster_sum)" "$before"
