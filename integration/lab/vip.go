@@ -65,9 +65,12 @@ type vipWatch struct {
 	mu   sync.Mutex // guards what follows
 	seen map[fact]sights
 	err  error // the last one
-	// servesSolo is each node's last response, and resumed has the moments at which such a node was thawed.
+	// lastTaker is the host whose kernel most recently got an address.
+	lastTaker string
+	// servesSolo is each node's last response.
 	servesSolo map[string]bool
-	resumed    map[string][]span
+	// resumed has the moments of noteThaw.
+	resumed map[string][]span
 }
 
 func newVIPWatch(s *report) *vipWatch {
@@ -81,11 +84,12 @@ func (w *vipWatch) setServesSolo(node string, yes bool) {
 }
 
 // noteThaw records that a solo primary resumes with an open gate, because it has no leader lease that could
-// have expired. If it was about to stop, the gate closes before a poll can see that.
+// have expired. If it was about to stop, the gate closes before a poll can see that. Whatever the node has
+// claimed, the kernels must show that no other host has had an address since this one.
 func (w *vipWatch) noteThaw(node string, at time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.servesSolo[node] {
+	if w.lastTaker == node && w.servesSolo[node] {
 		w.resumed[node] = append(w.resumed[node], span{at, at})
 	}
 }
@@ -97,6 +101,9 @@ func (w *vipWatch) add(f fact, asked, answered time.Time, holds bool) {
 	s := w.seen[f]
 	if holds != s.now && f.vip.IsValid() {
 		w.report.Logf("%s has %s: %v", f.node, f.vip, holds)
+		if holds {
+			w.lastTaker = f.node
+		}
 	}
 	if holds && s.now {
 		s.spans[len(s.spans)-1].to = answered

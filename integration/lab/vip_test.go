@@ -63,16 +63,26 @@ func TestVIPWatch_ReportsHolder(t *testing.T) {
 
 func TestVIPWatch_OnlyASoloPrimaryResumesWithAnOpenGate(t *testing.T) {
 	for _, c := range []struct {
-		solo  bool
-		holds time.Duration
-		wrong bool
-	}{{true, 2 * time.Second, false}, {true, 7 * time.Second, true}, {false, 2 * time.Second, true}} {
+		solo, replaced bool
+		holds          time.Duration
+		wrong          bool
+	}{
+		{solo: true, holds: 2 * time.Second},
+		{solo: true, holds: 7 * time.Second, wrong: true},
+		{solo: true, replaced: true, holds: 2 * time.Second, wrong: true},
+		{holds: 2 * time.Second, wrong: true},
+	} {
 		w := newVIPWatch(new(report))
 		frozen := time.Now()
+		thawed := frozen.Add(time.Minute)
 		w.add(fact{node: cluster.A}, frozen, frozen, true)
+		w.add(fact{cluster.A, VIPs[0]}, frozen, frozen, true)
 		w.setServesSolo(cluster.A, c.solo)
 
-		thawed := frozen.Add(time.Minute)
+		w.add(fact{cluster.A, VIPs[0]}, thawed, thawed, false)
+		w.add(fact{node: cluster.B}, thawed, thawed, c.replaced)
+		w.add(fact{cluster.B, VIPs[0]}, thawed, thawed, c.replaced)
+
 		w.noteThaw(cluster.A, thawed)
 		w.add(fact{cluster.A, VIPs[0]}, thawed, thawed.Add(c.holds), true)
 		if found := w.check(); (len(found) > 0) != c.wrong {
