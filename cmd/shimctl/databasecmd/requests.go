@@ -20,8 +20,12 @@ import (
 	"kineshim/workloads/setup"
 )
 
-// requestsTimeout limits how long Kubernetes can delay a command.
-const requestsTimeout = 15 * time.Second
+const (
+	// requestsTimeout limits how long Kubernetes can delay a command.
+	requestsTimeout = 15 * time.Second
+	// hintTimeout replaces it until root has allowed any request, since most clusters have none.
+	hintTimeout = 2 * time.Second
+)
 
 func addKubeconfig(cmd *cobra.Command, path *string) {
 	cmd.Flags().StringVar(path, "kubeconfig", kubeconfig.K3sAdmin, "the kubeconfig `file` of a cluster admin")
@@ -41,11 +45,14 @@ func (s session) requests(ctx context.Context, path string) ([]*proto.DeclaredDa
 		return nil, err
 	}
 
-	all, err := s.listRequests(ctx, path, permission)
-	if err != nil && permission == nil {
-		return nil, nil
+	if permission != nil {
+		return s.listRequests(ctx, path, permission)
 	}
-	return all, err
+
+	ctx, cancelHint := context.WithTimeout(ctx, hintTimeout)
+	defer cancelHint()
+	all, _ := s.listRequests(ctx, path, nil) // only a hint to run database allow
+	return all, nil
 }
 
 func (s session) listRequests(
