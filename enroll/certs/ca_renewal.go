@@ -230,6 +230,9 @@ func (r *Renewer) AdvanceCARenewals(ctx context.Context) error {
 		s, why := r.Store, r.Endpoint.Waiting()
 		if s.authorities.next.Load() != nil || s.Credentials.Renewing() {
 			why = r.advanceAuthority(ctx)
+			if why != "" {
+				why = "old keys are still valid, because " + why
+			}
 		}
 		s.authorities.waiting.Store(&why)
 	}

@@ -35,9 +35,9 @@ available. shimctl node replace also renews the CA.
 k3s reads the etcd endpoint's CA only at startup. It must restart twice: to trust the new one, and
 then to drop the old one. shimctl status reports restart_needed each time.
 
-A member that is down gets its certificate when it returns. Until then, the old CA remains trusted,
-and shimctl status reports that. Operators who use --credentials need new files: kineshim operator
-NAME.
+A member that is down gets its certificate when it returns. Until then, the old CA remains trusted:
+this command fails after a minute, and shimctl status shows what the renewal waits for. Operators who
+use --credentials need new files: kineshim operator NAME.
 
 You don't need this command to keep certificates from expiring: members renew them automatically.`,
 		Example: `  sudo shimctl certificates renew`,
@@ -108,8 +108,8 @@ func renewAuthority(ctx context.Context, a *command.App) error {
 			fmt.Fprintf(a.Stdout, "waiting: %s\n", last)
 		}
 		if time.Now().After(end) {
-			fmt.Fprintln(a.Stdout, "The renewal continues in the background: shimctl status")
-			return nil
+			return errors.New("the renewal hasn't finished, so old keys are still valid. " +
+				"It continues in the background, and needs all members: shimctl status")
 		}
 		select {
 		case <-ctx.Done():
