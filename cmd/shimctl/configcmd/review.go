@@ -63,7 +63,7 @@ func preview(ctx context.Context, a *command.App, n *client.Node, request *proto
 	defer cancel()
 	r, err := proto.NewSettingsControlClient(n.Conn).Preview(ctx, request)
 	if err != nil {
-		return nil, fmt.Errorf("nothing was changed: can't check what this would remove: %w",
+		return nil, fmt.Errorf("nothing was changed: can't check what this would remove (--yes skips that): %w",
 			client.ExplainCallError(n.Address, err))
 	}
 	if len(r.GetErrors()) > 0 {
