@@ -68,6 +68,8 @@ type Config struct {
 	// enough to start k3s.
 	Describe  func(context.Context) (_ archive.Config, problem string, _ error)
 	Databases Databases
+	// Rehearsal means that the cluster only tests a recovery.
+	Rehearsal bool
 	// Say replaces the parameters of conditions with sentences.
 	Say func(health.Report) health.Report
 	Log *slog.Logger

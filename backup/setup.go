@@ -19,6 +19,11 @@ import (
 // Test implements BackupControl. It also sets the destination up.
 func (c ControlServer) Test(ctx context.Context, r *pb.TestBackupRequest) (*pb.TestBackupResponse, error) {
 	m := c.Manager
+	if m.Rehearsal {
+		return nil, refuse(errors.New("this cluster is a rehearsal, and needs no backup: " +
+			"a recovery could mistake that for the real cluster's"))
+	}
+
 	notes, err := m.test(ctx, r, true)
 	if err != nil {
 		return nil, refuse(fmt.Errorf("%s: %w", m.Node, err))

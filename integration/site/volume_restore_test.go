@@ -158,6 +158,7 @@ func (s *bank) requireRehearsal() {
 	h := s.Node1
 	h.Until("kubectl get deployment vault")
 	refuses(s.t, h, "shimctl volumes restore --yes --server node1"+from, "--to")
+	refuses(s.t, h, "shimctl backup setup /mnt/nas/kineshim --recovery-key-file /root/recovery-key", "is a rehearsal")
 	h.Run("shimctl volumes restore " + s.vault.claim() + " --to /root/copy" + from + "; " + audit("/root/copy"))
 
 	for _, server := range s.Servers() {

@@ -27,7 +27,7 @@ func (n *node) createBackup(context.Context) (stop func() error, err error) {
 		Node: n.cfg.Name, Other: n.cfg.Other(), Cluster: n.id.ClusterID, DataDir: n.cfg.DataDir, Log: n.log,
 		Settings: n.config.Current, Data: n.backupData, Primary: n.agent.Gate.Admits,
 		Leases: etcdserverpb.NewLeaseClient(own), Peer: pb.NewBackupPeerClient(n.peer), Describe: collector.Describe,
-		Databases: n.databases(), Say: words.Say,
+		Databases: n.databases(), Say: words.Say, Rehearsal: n.isRehearsal(),
 		Damage: func() damage.Verdict { return n.agent.State().Postgres.Data.Damage },
 		LastForced: func() uint64 {
 			rec, _ := n.raft.Record()

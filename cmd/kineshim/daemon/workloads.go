@@ -24,20 +24,23 @@ import (
 	"kineshim/workloads"
 )
 
-// createWorkloads creates the manager of pods, which the control API and the monitor need.
-func (n *node) createWorkloads(context.Context) (stop func() error, err error) {
+func (n *node) isRehearsal() bool {
 	rehearsal, err := k3ssetup.IsRehearsal(n.cfg.DataDir)
 	if err != nil { // the datastore doesn't depend on that file
 		n.log.Warn("can't find out whether this cluster is a rehearsal", "error", err)
 	}
+	return rehearsal
+}
 
+// createWorkloads creates the manager of pods, which the control API and the monitor need.
+func (n *node) createWorkloads(context.Context) (stop func() error, err error) {
 	n.workloads = workloads.New(workloads.Config{
 		Self: n.cfg.Name, Other: n.cfg.Other(), DataDir: n.cfg.DataDir, Log: n.log,
 		Settings: func() config.Workloads { return n.config.Current().Workloads },
 		Standing: n.standing, Addresses: n.ownAddresses, Datastore: etcdserverpb.NewKVClient(n.endpoint.OwnConn()),
 		RunDir: os.Getenv("RUNTIME_DIRECTORY"), BootID: os.Getenv("BOOT_ID"), Armed: n.armed, TakeOver: n.takeOver,
 		Ping: asPing(n.raft.SideChannel().PingPeer), WitnessPing: asPing(n.raft.SideChannel().AskWitnessAboutPeer),
-		Catalog: n.volumeCatalog, Rehearsal: rehearsal, K3sIsStarting: k3sIsStarting,
+		Catalog: n.volumeCatalog, Rehearsal: n.isRehearsal(), K3sIsStarting: k3sIsStarting,
 	})
 	n.observed.Workloads = n.workloads
 	return nil, nil
