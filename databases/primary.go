@@ -43,7 +43,7 @@ var (
 )
 
 // List implements Databases.
-func (p *Primary) List(ctx context.Context, _ *pb.ListDatabasesRequest) (*pb.ListDatabasesResponse, error) {
+func (p *Primary) List(ctx context.Context, q *pb.ListDatabasesRequest) (*pb.ListDatabasesResponse, error) {
 	if !p.Data.IsPrimary() {
 		return nil, errNoPrimary
 	}
@@ -68,6 +68,14 @@ func (p *Primary) List(ctx context.Context, _ *pb.ListDatabasesRequest) (*pb.Lis
 		listCopies(r, entry)
 	}
 	slices.SortFunc(r.Databases, func(a, b *pb.DatabaseInfo) int { return cmp.Compare(a.Name, b.Name) })
+
+	if d := r.Find(q.GetInspect()); d.GetExists() {
+		_, hasContent, err := p.Data.Inspect(ctx, d.Name)
+		if err != nil {
+			return nil, err
+		}
+		d.Empty = !hasContent
+	}
 	return r, nil
 }
 

@@ -370,6 +370,7 @@ func (x *DatabaseLogin) GetDumpEveryNs() int64 {
 
 type ListDatabasesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	Inspect       string                 `protobuf:"bytes,1,opt,name=inspect,proto3" json:"inspect,omitempty"` // the database for which to fill in empty
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -402,6 +403,13 @@ func (x *ListDatabasesRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use ListDatabasesRequest.ProtoReflect.Descriptor instead.
 func (*ListDatabasesRequest) Descriptor() ([]byte, []int) {
 	return file_databases_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *ListDatabasesRequest) GetInspect() string {
+	if x != nil {
+		return x.Inspect
+	}
+	return ""
 }
 
 type ListDatabasesResponse struct {
@@ -468,6 +476,7 @@ type DatabaseInfo struct {
 	ConnectionLimit int32                  `protobuf:"varint,7,opt,name=connection_limit,json=connectionLimit,proto3" json:"connection_limit,omitempty"`
 	LastBackup      string                 `protobuf:"bytes,8,opt,name=last_backup,json=lastBackup,proto3" json:"last_backup,omitempty"` // DatabaseBackup.current_at, which shimctl fills in
 	CopyOf          string                 `protobuf:"bytes,9,opt,name=copy_of,json=copyOf,proto3" json:"copy_of,omitempty"`             // the database whose entry lists this one as a copy
+	Empty           bool                   `protobuf:"varint,13,opt,name=empty,proto3" json:"empty,omitempty"`                           // it exists, but has no tables, functions or large objects
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -570,6 +579,13 @@ func (x *DatabaseInfo) GetCopyOf() string {
 		return x.CopyOf
 	}
 	return ""
+}
+
+func (x *DatabaseInfo) GetEmpty() bool {
+	if x != nil {
+		return x.Empty
+	}
+	return false
 }
 
 type ImportDatabaseRequest struct {
@@ -1091,11 +1107,12 @@ const file_databases_proto_rawDesc = "" +
 	"\x0fallow_bulk_load\x18\b \x01(\bR\rallowBulkLoad\x12#\n" +
 	"\rautomatic_tls\x18\t \x01(\bR\fautomaticTls\x12\"\n" +
 	"\rdump_every_ns\x18\n" +
-	" \x01(\x03R\vdumpEveryNs\"\x16\n" +
-	"\x14ListDatabasesRequest\"\x8b\x01\n" +
+	" \x01(\x03R\vdumpEveryNs\"0\n" +
+	"\x14ListDatabasesRequest\x12\x18\n" +
+	"\ainspect\x18\x01 \x01(\tR\ainspect\"\x8b\x01\n" +
 	"\x15ListDatabasesResponse\x127\n" +
 	"\tdatabases\x18\x01 \x03(\v2\x19.kineshim.v1.DatabaseInfoR\tdatabases\x129\n" +
-	"\brequests\x18\x02 \x03(\v2\x1d.kineshim.v1.DeclaredDatabaseR\brequests\"\xb2\x02\n" +
+	"\brequests\x18\x02 \x03(\v2\x1d.kineshim.v1.DeclaredDatabaseR\brequests\"\xc8\x02\n" +
 	"\fDatabaseInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x1c\n" +
@@ -1110,7 +1127,8 @@ const file_databases_proto_rawDesc = "" +
 	"\x10connection_limit\x18\a \x01(\x05R\x0fconnectionLimit\x12\x1f\n" +
 	"\vlast_backup\x18\b \x01(\tR\n" +
 	"lastBackup\x12\x17\n" +
-	"\acopy_of\x18\t \x01(\tR\x06copyOf\"\x8d\x01\n" +
+	"\acopy_of\x18\t \x01(\tR\x06copyOf\x12\x14\n" +
+	"\x05empty\x18\r \x01(\bR\x05empty\"\x8d\x01\n" +
 	"\x15ImportDatabaseRequest\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +

@@ -23,8 +23,9 @@ const OriginAnnotation = "undelete.backup/from"
 type Request struct {
 	API   API
 	Files Files
-	// CheckSecret returns why workloads must not start with a Secret of the backup; "" if they may.
-	CheckSecret func(context.Context, metav1.Object) (obstacle string, _ error)
+	// CheckSecret returns why workloads must not start with a deleted Secret; "" if they may. isReplaced means
+	// that someone else has created it again.
+	CheckSecret func(_ context.Context, deleted metav1.Object, isReplaced bool) (obstacle string, _ error)
 	// Objects is a result of Target.Objects.
 	Objects []manifest.Object
 	// Without names objects, as KIND/NAME, that the workloads must do without. Such a claim is created
@@ -160,8 +161,8 @@ func (p *Plan) inspect(ctx context.Context, it *item) (err error) {
 	case it.Err() != nil && it.live == nil:
 		it.Obstacle = fmt.Sprintf("it can't be read: %v. Create it yourself. "+
 			"To see its content, restore the whole backup on a trial cluster", it.Err())
-	case isSecret(it.Object) && it.live == nil:
-		it.Obstacle, err = p.CheckSecret(ctx, it.Stored())
+	case isSecret(it.Object) && it.Err() == nil && !it.survived() && !it.ours():
+		it.Obstacle, err = p.CheckSecret(ctx, it.Stored(), it.live != nil)
 		return err
 	case isClaim(it.Object) && !it.survived():
 		claim, err := it.claim()

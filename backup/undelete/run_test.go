@@ -122,7 +122,7 @@ func (w *world) undelete(arg string, without ...string) (err error) {
 
 	p, err := undelete.NewPlan(w.t.Context(), undelete.Request{
 		API: refill.API{Kube: w.files.Kube}, Files: w.files, Objects: objects, Without: without,
-		CheckSecret: func(_ context.Context, secret metav1.Object) (string, error) {
+		CheckSecret: func(_ context.Context, secret metav1.Object, _ bool) (string, error) {
 			return w.secretObstacles[secret.GetName()], nil
 		},
 	})
@@ -392,6 +392,14 @@ func TestRun_Obstacles(t *testing.T) {
 			w.secretObstacles = nil
 			must(w.t, w.undelete("shop"))
 			w.wantAllBack()
+		},
+		"a Secret is back, but its database is empty": func(w *world) {
+			w.add("Namespace", "shop", "")
+			w.add("Secret", "shop-db", "")
+			w.secretObstacles = map[string]string{"shop-db": "its database is empty"}
+			_, without := w.wantStop(w.undelete("shop"), "is empty")
+			w.wantStarted()
+			must(w.t, w.undelete("shop", without...))
 		},
 		"--without has a typo": func(w *world) {
 			w.want("it is refused", w.undelete("shop", "pvc/flies") != nil, true)

@@ -21,6 +21,7 @@ func TestDeclared_SurvivesFailoverRestoreAndNewMachines(t *testing.T) {
 	s.Witness.Run(s.wiki.sql("CREATE TABLE pages AS SELECT 4711"))
 
 	s.step("forged", s.forgeRootsSecret)
+	s.step("undelete", s.undeleteAfterDrop)
 	s.step("failover", s.declareDuringFailover)
 	s.step("restore", s.declareAfterRestore)
 	s.step("machines", s.declareOnNewMachines)
@@ -39,6 +40,26 @@ func (s *declaration) forgeRootsSecret() {
 	s.Witness.Run("kubectl -n wiki delete secret forged")
 	s.Node1.Run(s.printed(advice, `sudo shimctl database create shop --secret default/shop-db`))
 	s.Node1.Run("! shimctl database list 2>&1 | grep shop-db")
+}
+
+// undeleteAfterDrop follows the printed remedy. The last dump is newer than the namespace's deletion.
+func (s *declaration) undeleteAfterDrop() {
+	const undelete = "! shimctl backup undelete wiki --yes 2>&1"
+	primary, _ := s.Primary()
+	s.Witness.Run("kubectl -n wiki create cronjob reader --image none --schedule '0 0 30 2 *'")
+	primary.Run("shimctl backup now")
+	s.Witness.Run(s.wiki.sql("CREATE TABLE drafts AS SELECT 42"))
+	s.Witness.Run("kubectl delete namespace wiki --timeout 2m")
+	primary.Run("shimctl backup now && shimctl database drop wiki --yes")
+
+	remedy := primary.Run(undelete, "has been dropped")
+	s.Witness.Until(s.wiki.sql("SELECT 1"))
+	primary.Run(undelete, "wiki is empty")
+	s.Witness.Run("! kubectl -n wiki get cronjob reader", "NotFound")
+
+	primary.Run(s.printed(remedy, `sudo shimctl backup restore .*`) + " --yes")
+	primary.Run(s.printed(remedy, `(?m)sudo shimctl backup undelete wiki \S+ \S+$`)+" --yes", "cronjobs/reader")
+	s.Witness.Run(s.wiki.sql("TABLE drafts"), "42")
 }
 
 // redeclare deletes all that Kubernetes knows of the database. Then its owner and the rivals ask for it at once.

@@ -35,6 +35,8 @@ type undeletion struct {
 	target undelete.Target
 	// sourceFlags are the given flags that name the destination, each after a space.
 	sourceFlags string
+	// dumps is what read has found out about the databases' backups.
+	dumps databaseDumps
 }
 
 func newUndelete(a *command.App) *cobra.Command { return new(undeletion).newCommand(a) }
@@ -93,7 +95,7 @@ func (u *undeletion) run(ctx context.Context, n *client.Node, _ []string) error 
 	err = volumescmd.WithFiles(u.app, n, &u.source.Destination, moment.Time, u.sourceFlags, func(f refill.Files) error {
 		return u.create(ctx, undelete.Request{
 			API: refill.API{Kube: f.Kube}, Files: f, Objects: objects, Without: u.without,
-			CheckSecret: databaseCheck{proto.NewDatabasesClient(n.Conn), momentFlags(moment) + u.sourceFlags}.obstacle,
+			CheckSecret: databaseCheck{proto.NewDatabasesClient(n.Conn), u.dumps}.obstacle,
 		})
 	})
 	if stop, ok := errors.AsType[*undelete.StoppedError](err); ok {
@@ -115,6 +117,7 @@ func (u *undeletion) read(ctx context.Context) (_ []manifest.Object, m catalog.M
 	}
 	defer b.close()
 
+	current := b.moment.Current
 	b.moment.Time = b.moment.Time.Truncate(time.Second) // as the printed commands have it
 	if b.moment.Time.IsZero() && b.moment.Revision == 0 {
 		if b.moment, err = u.findMoment(ctx, b); err != nil {
@@ -130,6 +133,7 @@ func (u *undeletion) read(ctx context.Context) (_ []manifest.Object, m catalog.M
 	fmt.Fprintf(u.app.Stdout, "From the backup of %s, revision %d. To choose another moment, use --at.\n",
 		catalog.Format(r.DataTime()), r.Header.Revision)
 
+	u.dumps = databaseDumps{r.Catalog, current, u.sourceFlags}
 	b.moment.History = string(r.Base.History)
 	objects, err := u.target.Objects(ctx, &r.Content)
 	return objects, b.moment, err
