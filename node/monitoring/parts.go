@@ -86,13 +86,14 @@ func partsSituation(rec *record.Record, other string, report health.Report) opti
 // partsCondition keeps failing during a retry, so that each retry doesn't resolve the alarm and send it again.
 func (n *Node) partsCondition() health.Condition {
 	found := observed.CrashingParts{StableAfter: optional.StableAfter}
-	var runs []string
+	var runs, crashed []string
 	var suspends []health.Code
 	for _, d := range partDescriptions {
 		part := n.Parts.set.Part(d.name)
 		state := part.State()
-		if state != optional.Running && part.IsSuspect() {
-			found.OnlySuspected = true
+		if state != optional.Running {
+			crashed = append(crashed, d.name)
+			found.OnlySuspected = found.OnlySuspected || part.IsSuspect()
 		}
 		if state == optional.Retrying {
 			found.Retrying = append(found.Retrying, d.name)
@@ -105,7 +106,7 @@ func (n *Node) partsCondition() health.Condition {
 			runs = append(runs, d.name)
 		}
 	}
-	if len(found.LeftOut)+len(found.Retrying) == 0 {
+	if len(crashed) == 0 {
 		return health.Pass(healthcode.PartLeftOut, n.Config.Name)
 	}
 
@@ -115,7 +116,7 @@ func (n *Node) partsCondition() health.Condition {
 		found.Standby = n.Config.Other()
 	}
 	return health.Fail(healthcode.PartLeftOut, n.Config.Name, found).
-		With(healthcode.Runs, runs).With(healthcode.Suspends, suspends)
+		With(healthcode.Runs, runs).With(healthcode.Suspends, suspends).With(healthcode.Crashed, crashed)
 }
 
 // backupStatus returns nil only if no backup is configured.

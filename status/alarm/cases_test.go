@@ -101,3 +101,20 @@ func TestNotifier_ReportsAFailingBackupDuringALapse(t *testing.T) {
 	w.expect("a backup wrong", "a backup wrong")
 	w.expectText("The backup is damaged.")
 }
+
+func TestNotifier_ReportsAnotherPartThatIsLeftOut(t *testing.T) {
+	leftOut := func(parts ...string) health.Condition {
+		return health.Fail(healthcode.PartLeftOut, "a", nil).Say("a runs without %q.", parts).
+			With(healthcode.Crashed, parts)
+	}
+	w := newWorld(t, "abw")
+	w.observe(5*time.Minute, leftOut("backup"))
+	w.expect("a health wrong")
+
+	w.observe(5*time.Minute, leftOut("backup", "workloads"))
+	w.expect("a health wrong")
+	w.expectText("workloads")
+
+	w.observe(5*time.Minute, leftOut("workloads"))
+	w.expect()
+}

@@ -25,6 +25,8 @@ const (
 	// still runs. A failing PartLeftOut has both.
 	Suspends health.Field[[]health.Code] = "suspends"
 	Runs     health.Field[[]string]      = "runs"
+	// Crashed has the parts that are left out, or being retried. A failing PartLeftOut has it, except from 0.7.0.
+	Crashed health.Field[[]string] = "crashed"
 	// Defers has the codes whose alarms wait for the subject's update window. WindowMissed has them.
 	Defers health.Field[[]string] = "defers"
 	// Updates are those that the observer has the packages for, as DATABASE/EXTENSION@VERSION.

@@ -42,17 +42,3 @@ var volumeChecks = []Check{
 	{Code: VolumeRecoveryLapsed, Scope: EachServer, Impact: health.Notice, Alarm: "backup", Unit: VolumesUnit},
 	{Code: VolumeRecovered, Scope: EachServer, Impact: health.Notice, Alarm: "lost_writes", Unit: VolumesUnit},
 }
-
-// Cases returns the parts of a failing condition of which each deserves its own message. Most
-// conditions have none. A case's text doesn't change while it lasts.
-func Cases(c health.Condition) (all []string) {
-	switch c.Code {
-	case VolumeRecovered:
-		return c.Details
-	case VolumeRecoveryLapsed:
-		for _, one := range c.Get(Recoveries) {
-			all = append(all, one.Application)
-		}
-	}
-	return all
-}
