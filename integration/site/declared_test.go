@@ -57,7 +57,8 @@ func (s *declaration) undeleteAfterDrop() {
 	primary.Run(undelete, "wiki is empty")
 	s.Witness.Run("! kubectl -n wiki get cronjob reader", "NotFound")
 
-	primary.Run(s.printed(remedy, `sudo shimctl backup restore .*`) + " --yes")
+	restore, _, _ := strings.Cut(s.printed(remedy, `sudo shimctl backup restore .*`), "\n") // the plan has it too
+	primary.Run(restore + " --yes")
 	primary.Run(s.printed(remedy, `(?m)sudo shimctl backup undelete wiki \S+ \S+$`)+" --yes", "cronjobs/reader")
 	s.Witness.Run(s.wiki.sql("TABLE drafts"), "42")
 }
