@@ -79,5 +79,6 @@ func (d databaseDumps) chosenDumpRemedy(database string) string {
 }
 
 func (d databaseDumps) restoreCommand(database, at string) string {
-	return fmt.Sprintf("sudo shimctl backup restore --database %s %s%s", service.ShellQuote(database), at, d.sourceFlags)
+	return fmt.Sprintf("sudo shimctl backup restore --database %s %s%s",
+		service.ShellQuote(database), at, d.sourceFlags)
 }

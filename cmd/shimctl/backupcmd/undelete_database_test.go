@@ -44,7 +44,8 @@ func TestDatabaseCheck_StopsUntilTheRowsAreBack(t *testing.T) {
 		{database: "shop", isReplaced: true},
 		{database: "blog"},
 		{database: "blog", isReplaced: true, want: "blog is empty"},
-		{database: "wiki", request: "wiki", want: "restore --database wiki " + atFlag(dump("wiki", 2)) + " --from=/nas"},
+		{database: "wiki", request: "wiki",
+			want: "restore --database wiki " + atFlag(dump("wiki", 2)) + " --from=/nas"},
 		{database: "wiki", want: "database create wiki --secret apps/login"},
 		{database: "a; b", want: "--database 'a; b' --at TIME"},
 	} {

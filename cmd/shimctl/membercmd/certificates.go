@@ -36,8 +36,8 @@ k3s reads the etcd endpoint's CA only at startup. It must restart twice: to trus
 then to drop the old one. shimctl status reports restart_needed each time.
 
 A member that is down gets its certificate when it returns. Until then, the old CA remains trusted:
-this command fails after a minute, and shimctl status shows what the renewal waits for. Operators who
-use --credentials need new files: kineshim operator NAME.
+this command fails after a minute, and shimctl status shows what the renewal waits for. Operators
+who use --credentials need new files: kineshim operator NAME.
 
 You don't need this command to keep certificates from expiring: members renew them automatically.`,
 		Example: `  sudo shimctl certificates renew`,
