@@ -3,8 +3,8 @@ module kineshim/integration/e2e/browser
 go 1.27.4
 
 require (
-	github.com/chromedp/cdproto v0.162.8
-	github.com/chromedp/chromedp v0.25.0
+	github.com/chromedp/cdproto v0.162.11
+	github.com/chromedp/chromedp v0.25.3
 	kineshim v0.0.0-00010101000000-000000000000
 )
 
