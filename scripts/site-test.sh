@@ -76,4 +76,4 @@ if [[ -z $digest || ! -e $stamp || $(<"$stamp") != "$digest" ]]; then
 fi
 
 [[ -z ${K3S:-} ]] || prepare_kernel
-exec go test ./integration/site -count=1 -timeout 6h -v "$@"
+exec go test ./integration/site -count=1 -timeout 6h -parallel 1 -v "$@"

@@ -36,6 +36,7 @@ func (h *Host) requireK3sPassesDoctor() {
 }
 
 func TestMigrate(t *testing.T) {
+	t.Parallel()
 	page := ReadPage(t, "docs/start/migrate.md")
 	cases := []struct {
 		name string

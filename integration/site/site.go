@@ -75,6 +75,11 @@ func New(t *testing.T, image Image) *Site {
 
 func newSwitchedOff(t *testing.T, image Image) *Site {
 	t.Helper()
+	// Sites share no state, and mostly wait for timers. Subtests stay in order: they may share a Page.
+	if !strings.Contains(t.Name(), "/") {
+		t.Parallel()
+	}
+
 	s := &Site{t: t, began: time.Now(), files: os.Getenv("SITE_FILES"), build: os.Getenv("SITE_BUILD")}
 	if s.files == "" || s.build == "" {
 		t.Skip("run make site-test")

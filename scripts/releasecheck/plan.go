@@ -90,7 +90,8 @@ func clusterSuites() []*suite {
 		name: "releases", areas: "upgrade", guess: 40 * time.Second, parallel: 2, core: coreOfReleases,
 		dir: "integration/e2e/upgrade", command: long + `go test "$@" ./integration/e2e/upgrade`,
 	}, {
-		name: "site", areas: "install workloads volumes databases operations", guess: 4 * time.Minute, core: coreOfSite,
+		name: "site", areas: "install workloads volumes databases operations",
+		guess: 6 * time.Minute, parallel: 3, core: coreOfSite,
 		dir: "integration/site", command: `scripts/site-test.sh /var/tmp/kineshim-site bin/site "$@"`,
 	}}
 }

@@ -11,7 +11,7 @@ import (
 
 const (
 	// batchLength limits a batch, and so how far wrong estimates can make a run exceed MINUTES.
-	batchLength = 8 * time.Minute
+	batchLength = 15 * time.Minute
 	// firstSeed is above the seeds that CI and the make targets use by default.
 	firstSeed = 1000
 )
