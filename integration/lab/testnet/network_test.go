@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -333,13 +334,22 @@ func TestNew_SweepsAfterKilledProcess(t *testing.T) {
 	if len(Traces(pid)) == 0 {
 		t.Error("the killed process left nothing behind, so nothing is tested")
 	}
-	next, err := New("a")
-	if err != nil {
-		t.Fatal(err)
+
+	var labs sync.WaitGroup
+	for range 3 {
+		labs.Go(func() {
+			next, err := New("a")
+			if err == nil {
+				err = next.Close()
+			}
+			if err != nil {
+				t.Error(err)
+			}
+		})
 	}
-	defer next.Close()
+	labs.Wait()
 	if left := Traces(pid); len(left) > 0 {
-		t.Errorf("the next network leaves %v of a killed process", left)
+		t.Errorf("the next networks leave %v of a killed process", left)
 	}
 }
 

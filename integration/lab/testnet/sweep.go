@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/prometheus/procfs"
@@ -48,6 +49,16 @@ func abandoned(name string) bool {
 
 // Sweep removes what exited labs have left behind, and returns the names of what it removed.
 func Sweep() ([]string, error) {
+	// Labs that start together would remove the same network, and all but one would fail.
+	tmp, err := os.Open("/tmp")
+	if err != nil {
+		return nil, err
+	}
+	defer tmp.Close()
+	if err := syscall.Flock(int(tmp.Fd()), syscall.LOCK_EX); err != nil {
+		return nil, fmt.Errorf("lock /tmp: %w", err)
+	}
+
 	var swept []string
 	var errs []error
 	for _, name := range networks() {
