@@ -91,7 +91,7 @@ func clusterSuites() []*suite {
 		dir: "integration/e2e/upgrade", command: long + `go test "$@" ./integration/e2e/upgrade`,
 	}, {
 		name: "site", areas: "install workloads volumes databases operations",
-		guess: 6 * time.Minute, parallel: 3, core: coreOfSite,
+		guess: 6 * time.Minute, parallel: 2, core: coreOfSite,
 		dir: "integration/site", command: `scripts/site-test.sh /var/tmp/kineshim-site bin/site "$@"`,
 	}}
 }
