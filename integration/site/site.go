@@ -32,6 +32,13 @@ const (
 //go:embed host.sh
 var hostScript []byte
 
+// runsAlone has the tests that keep two cores busy. Beside them, members would miss heartbeats.
+var runsAlone = map[string]bool{
+	"TestVolumeBackup_IsOnePointInTime":             true,
+	"TestVolumeBackup_MeasuresTheDatastoresLatency": true,
+	"TestVolumeMove_ThereAndBackLosesNoWrite":       true,
+}
+
 // Site is one test's hosts and network. Its methods fail the test after an error.
 type Site struct {
 	// Node1, Node2 and Witness have the addresses 192.168.1.10 to 12. Spare has 192.168.1.13, and is
@@ -75,8 +82,9 @@ func New(t *testing.T, image Image) *Site {
 
 func newSwitchedOff(t *testing.T, image Image) *Site {
 	t.Helper()
-	// Sites share no state, and mostly wait for timers. Subtests stay in order: they may share a Page.
-	if !strings.Contains(t.Name(), "/") {
+	// Sites share no state, and most wait for timers. Subtests stay in order: they may share a Page.
+	isSubtest := strings.Contains(t.Name(), "/")
+	if !isSubtest && !runsAlone[t.Name()] {
 		t.Parallel()
 	}
 
